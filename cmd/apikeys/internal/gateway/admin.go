@@ -20,6 +20,9 @@ type readiness struct {
 	// ConfirmedKeys are the cached keys that would be accepted without Vault.
 	ConfirmedKeys int `json:"confirmed_keys"`
 	CachedKeys    int `json:"cached_keys"`
+	// UnusableVaults are the labels of the Vaults whose keys are not accepted. One usable Vault is
+	// enough for Ready.
+	UnusableVaults []string `json:"unusable_vaults,omitempty"`
 	// ConfigCurrent is false while the files cannot be used, and an older configuration
 	// is in force. That does not affect Ready.
 	ConfigCurrent bool `json:"config_current"`
@@ -38,7 +41,7 @@ func (g *Gateway) admin() http.Handler {
 	mux.HandleFunc("GET /-/ready", func(w http.ResponseWriter, _ *http.Request) {
 		health := g.health()
 		answer := readiness{
-			Draining: g.draining.Load(), FeedAge: health.FeedAge.Seconds(),
+			Draining: g.draining.Load(), FeedAge: health.FeedAge.Seconds(), UnusableVaults: g.vaults.unusable(),
 			ConfirmedKeys: health.ConfirmedKeys, CachedKeys: health.CachedKeys, ConfigCurrent: !g.outdated.Load(),
 		}
 		if health.FeedAge < 0 {

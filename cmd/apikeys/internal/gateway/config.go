@@ -5,15 +5,11 @@ package gateway
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier/verifierhttp"
 )
 
@@ -25,9 +21,7 @@ type Config struct {
 
 // Static has the settings that need a restart to change.
 type Static struct {
-	Vault vaultclient.Config
-	// Verifier lacks its client and its logger. Its requests have the timeout of Vault, too.
-	Verifier  verifier.Config
+	Vaults    []Vault
 	Listeners []Listener
 	// DecisionTimeout bounds the time for the decision about a request.
 	DecisionTimeout time.Duration
@@ -88,9 +82,7 @@ func (f *file) build() (Config, error) {
 		},
 		Policy: Policy{AccessLog: LogRefused, Places: verifierhttp.DefaultPlaces(), Identity: Identity{MaxBytes: defaultIdentityBytes}},
 	}
-	f.buildVault(fault, &c.Static.Vault)
-	f.buildVerifier(fault, &c.Static.Verifier)
-	c.Static.Verifier.RequestTimeout, c.Static.Verifier.VerifyTimeout = c.Static.Vault.Timeout, c.Static.DecisionTimeout
+	f.buildVaults(fault, &c.Static)
 	f.buildListeners(fault, &c.Static)
 	f.buildProxies(fault, &c.Policy)
 	f.buildKey(fault, &c.Policy)
@@ -110,49 +102,6 @@ func (f *file) build() (Config, error) {
 		c.Policy.DeprecationLink = link
 	}
 	return c, errors.Join(faults...)
-}
-
-func (f *file) buildVault(fault faultFunc, v *vaultclient.Config) {
-	b := f.Vault
-	if b == nil {
-		return
-	}
-	*v = vaultclient.Config{
-		Address: valueOf(b.Address), Namespace: valueOf(b.Namespace), Mount: valueOf(b.Mount),
-		Timeout: f.duration(fault, "vault: timeout", b.Timeout, 0, 100*time.Millisecond, time.Minute),
-	}
-	if b.Auth == nil {
-		return
-	}
-	auth, err := b.Auth.read()
-	if err != nil {
-		fault("vault: %w", err)
-	}
-	v.Auth = auth
-}
-
-func (f *file) buildVerifier(fault faultFunc, v *verifier.Config) {
-	if b := f.Verifier; b != nil {
-		*v = verifier.Config{
-			Name: valueOf(b.Name), Source: valueOf(b.Source), CacheSize: valueOf(b.CacheSize), FirstFill: valueOf(b.FirstFill), CacheFile: valueOf(b.CacheFile),
-			PollInterval:   f.duration(fault, "verifier: poll_interval", b.PollInterval, 0, 100*time.Millisecond, time.Minute),
-			MaxStale:       f.duration(fault, "verifier: max_stale", b.MaxStale, 0, time.Second, 24*time.Hour),
-			ReportInterval: f.duration(fault, "verifier: report_interval", b.ReportInterval, 0, 100*time.Millisecond, time.Hour),
-		}
-		if v.CacheFile != "" && !filepath.IsAbs(v.CacheFile) {
-			fault("verifier: cache_file must be an absolute path, got %q", v.CacheFile)
-		}
-		if b.CacheSize != nil && *b.CacheSize < 1 {
-			fault("verifier: cache_size must be at least 1, got %d", *b.CacheSize)
-		}
-	}
-	if v.Name == "" {
-		host, err := os.Hostname()
-		if err != nil || host == "" {
-			fault("verifier: name is required, because the host has none")
-		}
-		v.Name = host
-	}
 }
 
 // loopback are the proxies that are trusted if the file names none.

@@ -70,14 +70,13 @@ func TestLoadReadsAllOfIt(t *testing.T) {
 		}
 	}
 	want := Static{
-		Vault: vaultclient.Config{
+		Vaults: []Vault{{Client: vaultclient.Config{
 			Address: "https://vault.example.com:8200", Namespace: "team", Mount: "partners/apikeys", Timeout: 5 * time.Second,
 			Auth: vaultclient.AppRole{RoleIDFile: "/etc/apikeys/role-id", SecretIDFile: "/etc/apikeys/secret-id"},
-		},
-		Verifier: verifier.Config{
+		}, Verifier: verifier.Config{
 			Name: "edge-1", Source: "eu-west", CacheSize: 1000, PollInterval: 500 * time.Millisecond, MaxStale: 5 * time.Minute,
 			ReportInterval: 30 * time.Second, FirstFill: true, RequestTimeout: 5 * time.Second, VerifyTimeout: 2 * time.Second,
-		},
+		}}},
 		Listeners: []Listener{
 			{Type: "http", Address: "unix:/run/apikeys/gateway.sock", SocketMode: 0o600, MaxConnections: 10_000, MaxHeaderBytes: 64 << 10, ReadTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute},
 			{Type: "grpc", Address: ":9181", CertFile: "cert.pem", KeyFile: "key.pem", ClientCA: "ca.pem", SocketMode: 0o660, MaxConnections: 7, MaxHeaderBytes: 64 << 10, ReadTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute},
@@ -105,7 +104,7 @@ func TestDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c.Static.Verifier.RequestTimeout != 0 || c.Static.Verifier.Name == "" || c.Static.DrainTimeout != 20*time.Second || c.Static.DecisionTimeout != 5*time.Second || len(c.Policy.Proxies) != 2 || !c.Policy.Places.Bearer || len(c.Policy.Places.Fields) != 1 {
+	if c.Static.Vaults[0].Verifier.RequestTimeout != 0 || c.Static.Vaults[0].Verifier.Name == "" || c.Static.DrainTimeout != 20*time.Second || c.Static.DecisionTimeout != 5*time.Second || len(c.Policy.Proxies) != 2 || !c.Policy.Places.Bearer || len(c.Policy.Places.Fields) != 1 {
 		t.Errorf("got %+v", c)
 	}
 }

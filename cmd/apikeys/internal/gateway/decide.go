@@ -43,6 +43,9 @@ type decision struct {
 	result verifier.Result
 	// keyID is the id in the key that was presented, if nobody is known to have that key.
 	keyID string
+	// vault is the label of the Vault that the key belongs to. noVault means that it belongs to none.
+	vault   string
+	noVault bool
 }
 
 // decide decides whether a request may pass. That takes at most decision_timeout: if
@@ -75,6 +78,13 @@ func (p *policy) decide(ctx context.Context, v verifierhttp.Verifier, q question
 	d := decision{reason: Reason(result.Code), route: route, result: result}
 	if err != nil || result.Verdict == verifier.Unavailable || result.Verdict == verifier.VerdictUnknown {
 		d.reason = ReasonUnavailable
+	}
+	if vs, ok := v.(*vaults); ok && (p.AccessLog == LogAll || !d.verified()) { // else nothing shows it
+		if own := vs.of(key); own != nil {
+			d.vault = own.label
+		} else {
+			d.noVault = true
+		}
 	}
 	if result.Key == nil {
 		presented, _ := token.Parse(key)

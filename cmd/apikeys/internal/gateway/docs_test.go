@@ -117,7 +117,7 @@ func TestTheKubernetesExample(t *testing.T) {
 		}
 		for _, c := range m.Spec.Template.Spec.Containers {
 			for _, v := range c.VolumeMounts {
-				if v.MountPath == filepath.Dir(config.Static.Verifier.CacheFile) {
+				if v.MountPath == filepath.Dir(config.Static.Vaults[0].Verifier.CacheFile) {
 					mounted = append(mounted, v.Name)
 				}
 			}

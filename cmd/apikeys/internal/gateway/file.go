@@ -24,7 +24,7 @@ import (
 // file has the content of the configuration files. Every field is optional unless it
 // says otherwise; docs/reference/gateway.md describes them all.
 type file struct {
-	Vault           *vaultBlock     `hcl:"vault,block"`
+	Vaults          []vaultBlock    `hcl:"vault,block"`
 	Verifier        *verifierBlock  `hcl:"verifier,block"`
 	Listeners       []listenerBlock `hcl:"listener,block"`
 	Key             *keyBlock       `hcl:"key,block"`
@@ -40,11 +40,14 @@ type file struct {
 }
 
 type vaultBlock struct {
+	Label     string         `hcl:"label,label"`
+	Prefixes  *[]string      `hcl:"prefixes,optional"`
 	Address   *string        `hcl:"address,optional"`
 	Namespace *string        `hcl:"namespace,optional"`
 	Mount     *string        `hcl:"mount,optional"`
 	Timeout   hcl.Expression `hcl:"timeout,optional"`
 	Auth      *authBlock     `hcl:"auth,block"`
+	Verifier  *verifierBlock `hcl:"verifier,block"`
 }
 
 type authBlock struct {
@@ -185,6 +188,7 @@ func parse(sources []source) (Config, error) {
 		if diags.HasErrors() {
 			return Config{}, faultsOf(diags)
 		}
+		labelVaults(parsed.Body)
 		bodies = append(bodies, parsed.Body)
 		if givesRoutes(parsed.Body) {
 			routeFiles = append(routeFiles, s.name)

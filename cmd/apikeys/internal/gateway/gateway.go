@@ -14,12 +14,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/githubleaks"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/handover"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier/verifierhttp"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier/verifierprom"
 )
 
 // watchInterval is how often the files of the configuration, and those that they name,
@@ -27,7 +24,7 @@ import (
 // row have seen it.
 const watchInterval = time.Second
 
-// Gateway has a verifier and the listeners that use it.
+// Gateway has a verifier for each Vault, and the listeners that use them.
 type Gateway struct {
 	log    *slog.Logger
 	access *slog.Logger
@@ -35,20 +32,18 @@ type Gateway struct {
 
 	static   Static
 	policy   atomic.Pointer[policy]
+	vaults   *vaults
 	verifier verifierhttp.Verifier
 	addUses  func(keyID string, version int, source string, n uint64)
 	health   func() verifier.Health
-	run      func(context.Context) error // runs the verifier
-	close    func(context.Context) error // closes the verifier
-	client   func(context.Context) error // keeps the client logged in to Vault
+	run      func(context.Context) error // runs the verifiers
+	close    func(context.Context) error // closes the verifiers
+	client   func(context.Context) error // keeps the clients logged in to Vault
 
 	metrics  *metrics
 	draining atomic.Bool
-	// customers answers the requests of customers. records looks up the keys that GitHub
-	// may have found, and reports takes those that have leaked.
+	// customers answers the requests of customers.
 	customers handover.Vault
-	records   githubleaks.Records
-	reports   githubleaks.Vault
 	// outdated means that the files cannot be used, and that an older configuration is
 	// in force.
 	outdated atomic.Bool
@@ -74,29 +69,9 @@ func New(paths []string, logs *Logs) (*Gateway, error) {
 	}
 	g.paths = paths
 	g.acted = lookOf(read, nil)
-
-	vault := config.Static.Vault
-	vault.Logger = g.log
-	client, err := vaultclient.New(vault)
-	if err != nil {
-		return nil, fmt.Errorf("vault: %w", err)
+	if err := g.connect(); err != nil {
+		return nil, err
 	}
-	g.customers, g.records = client, verifier.OnVault(client)
-	// Reporting a leaked key needs no token, so the gateway's own is not sent. The engine
-	// answers a report after a second, or later if it replaces many keys.
-	vault.Auth, vault.Timeout = vaultclient.Anonymous{}, githubleaks.Patience
-	if g.reports, err = vaultclient.New(vault); err != nil {
-		return nil, fmt.Errorf("vault: %w", err)
-	}
-	settings := config.Static.Verifier
-	settings.Vault, settings.Logger = client, g.log
-	v, err := verifier.New(settings)
-	if err != nil {
-		return nil, fmt.Errorf("verifier: %w", err)
-	}
-	g.verifier, g.health, g.run, g.close, g.client = v, v.Health, v.Run, v.Close, client.Run
-	g.addUses = v.AddUses
-	g.metrics.registry.MustRegister(verifierprom.NewCollector(v))
 	return g, nil
 }
 
@@ -121,7 +96,7 @@ func newGateway(config Config, read files, logs *Logs) (*Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Gateway{log: logs.events, access: logs.requests, clock: time.Now, static: config.Static, metrics: newMetrics(logs)}
+	g := &Gateway{log: logs.events, access: logs.requests, clock: time.Now, static: config.Static, vaults: &vaults{}, metrics: newMetrics(logs)}
 	g.policy.Store(newPolicy(config.Policy, served))
 	g.metrics.reloaded(g.clock())
 	return g, nil

@@ -95,7 +95,7 @@ func TestVaultThatHangs(t *testing.T) {
 			KeyID: id, Name: "acme", Role: "partner", Enabled: true, Scopes: []string{"orders:read"},
 			Versions: []record.Version{{Number: 1, Digest: token.Sum(known), Life: record.Life{State: record.StateActive}}},
 		}}
-		settings := g.static.Verifier
+		settings := g.static.Vaults[0].Verifier
 		settings.Engine = e
 		v, err := verifier.New(settings)
 		if err != nil {

@@ -24,6 +24,7 @@ type metrics struct {
 	reloads  *prometheus.CounterVec
 	current  prometheus.Gauge
 	lastGood prometheus.Gauge
+	noVault  prometheus.Counter
 	leaks    *githubleaks.Metrics
 }
 
@@ -40,6 +41,9 @@ func newMetrics(logs *Logs) *metrics {
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "apikeys_gateway_config_reloads_total", Help: "Reloads of the configuration, by result.",
 		}, []string{"result"}),
+		noVault: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "apikeys_gateway_keys_without_vault_total", Help: "Requests that were refused because no vault block has the prefix of their key.",
+		}),
 		current: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "apikeys_gateway_config_last_reload_successful", Help: "0 if the last reload failed, and the previous configuration still applies.",
 		}),
@@ -54,7 +58,7 @@ func newMetrics(logs *Logs) *metrics {
 	build.Set(1)
 	m.reloads.WithLabelValues("success")
 	m.reloads.WithLabelValues("failure")
-	m.registry.MustRegister(m.requests, m.seconds, m.reloads, m.current, m.lastGood, build,
+	m.registry.MustRegister(m.requests, m.seconds, m.reloads, m.noVault, m.current, m.lastGood, build,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	for name, s := range map[string]*stream{"stdout": &logs.stdout, "stderr": &logs.stderr} {
 		m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
@@ -88,6 +92,9 @@ func (g *Gateway) observe(ctx context.Context, p *policy, protocol string, q *qu
 	}
 	g.metrics.requests.WithLabelValues(protocol, route, string(d.reason)).Inc()
 	g.metrics.seconds.WithLabelValues(protocol).Observe(took.Seconds())
+	if d.noVault {
+		g.metrics.noVault.Inc()
+	}
 
 	if p.AccessLog == LogOff || p.AccessLog == LogRefused && status == http.StatusOK {
 		return
@@ -100,6 +107,9 @@ func (g *Gateway) observe(ctx context.Context, p *policy, protocol string, q *qu
 	}
 	if q.client.IsValid() {
 		attrs = append(attrs, slog.String("client", q.client.String()))
+	}
+	if d.vault != "" {
+		attrs = append(attrs, slog.String("vault", d.vault))
 	}
 	if key := d.result.Key; key != nil {
 		attrs = append(attrs, slog.String("key_id", key.KeyID), slog.String("name", key.Name))

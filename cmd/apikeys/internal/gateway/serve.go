@@ -257,8 +257,8 @@ func (g *Gateway) httpServer(l Listener, config *tls.Config) *http.Server {
 		s.Handler = handover.Handler(handover.Config{Public: l.PublicURL, Client: l.ClientURL, Vault: g.customers, Address: g.addressOf, Log: g.log})
 	case ListenLeaks:
 		s.Handler = githubleaks.Handler(githubleaks.Config{
-			Keys:    func() githubleaks.Keys { return g.policy.Load().publicKeys[l.PublicKeysFile] },
-			Records: g.records, Reports: g.reports, Metrics: g.metrics.leaks, Log: g.log,
+			Keys:     func() githubleaks.Keys { return g.policy.Load().publicKeys[l.PublicKeysFile] },
+			MountsOf: g.vaults.leakMounts, Metrics: g.metrics.leaks, Log: g.log,
 		})
 	}
 	return s

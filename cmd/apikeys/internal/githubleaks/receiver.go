@@ -53,14 +53,20 @@ type Vault interface {
 	Write(ctx context.Context, path string, body, out any) error
 }
 
+// Mount is one mount of the engine.
+type Mount struct {
+	Records Records
+	Reports Vault
+}
+
 // Config has what a receiver needs. All of it is required.
 type Config struct {
 	// Keys returns the public keys that are accepted now.
-	Keys    func() Keys
-	Records Records
-	Reports Vault
-	Metrics *Metrics
-	Log     *slog.Logger
+	Keys func() Keys
+	// MountsOf returns the mounts that may have a key.
+	MountsOf func(apiKey string) []*Mount
+	Metrics  *Metrics
+	Log      *slog.Logger
 }
 
 // Handler returns a handler that receives messages at any path.

@@ -140,8 +140,9 @@ func newBench(t *testing.T) *bench {
 	if err != nil || len(keys) != 2 {
 		t.Fatalf("%d keys: %v", len(keys), err)
 	}
+	mounts := []*Mount{{Records: b.engine, Reports: b.engine}}
 	b.handler = Handler(Config{
-		Keys: func() Keys { return keys }, Records: b.engine, Reports: b.engine,
+		Keys: func() Keys { return keys }, MountsOf: func(string) []*Mount { return mounts },
 		Metrics: NewMetrics(b.registry), Log: slog.New(slog.NewJSONHandler(&b.log, nil)),
 	})
 	t.Cleanup(func() {

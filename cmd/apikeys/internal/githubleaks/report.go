@@ -6,10 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -61,10 +63,28 @@ type label struct {
 // versions has the state of each version that was found, by the digest of its token.
 type versions map[token.Digest]record.State
 
-// report reports the matches that are real keys, and returns a label for each match.
+// report reports the matches that are real keys, and returns a label for each match. A mount that cannot
+// be reached does not keep the others from getting their reports.
 func (h *receiver) report(ctx context.Context, matches []match) ([]label, error) {
-	found, err := h.lookUp(ctx, matches)
-	if err != nil {
+	byMount := map[*Mount][]match{}
+	for _, m := range matches {
+		for _, mount := range h.MountsOf(m.Token) {
+			byMount[mount] = append(byMount[mount], m)
+		}
+	}
+	var group errgroup.Group
+	var mu sync.Mutex
+	found := versions{}
+	for mount, own := range byMount {
+		group.Go(func() error {
+			some, err := mount.report(ctx, own)
+			mu.Lock()
+			defer mu.Unlock()
+			maps.Copy(found, some)
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
 		return nil, err
 	}
 	labels, keys := make([]label, len(matches)), 0
@@ -74,6 +94,16 @@ func (h *receiver) report(ctx context.Context, matches []match) ([]label, error)
 			labels[i].Label = truePositive
 			keys++
 		}
+	}
+	h.Log.Info("GitHub has sent leaked keys", "tokens", len(matches), "real", keys)
+	return labels, nil
+}
+
+// report reports the matches that are keys of this mount, and returns their versions.
+func (h *Mount) report(ctx context.Context, matches []match) (versions, error) {
+	found, err := h.lookUp(ctx, matches)
+	if err != nil {
+		return nil, err
 	}
 	var group errgroup.Group
 	group.SetLimit(parallel)
@@ -86,10 +116,7 @@ func (h *receiver) report(ctx context.Context, matches []match) ([]label, error)
 	if status := (*vaultclient.StatusError)(nil); errors.As(err, &status) && status.Status == http.StatusNotFound {
 		err = fmt.Errorf("%w: the mount accepts reports only with report_leak=true in its config", err)
 	}
-	if err == nil {
-		h.Log.Info("GitHub has sent leaked keys", "tokens", len(matches), "real", keys)
-	}
-	return labels, err
+	return found, err
 }
 
 // digestOf returns the digest of the token, without white space and quotes round it.
@@ -97,7 +124,7 @@ func digestOf(m match) token.Digest { return token.Sum(token.Unwrap(m.Token)) }
 
 // lookUp finds the versions that the matches belong to: by the key id in a token, or by its
 // digest for keys that were made by another system.
-func (h *receiver) lookUp(ctx context.Context, matches []match) (versions, error) {
+func (h *Mount) lookUp(ctx context.Context, matches []match) (versions, error) {
 	found := versions{}
 	var ids []string
 	for _, m := range matches {
@@ -132,7 +159,7 @@ func (h *receiver) lookUp(ctx context.Context, matches []match) (versions, error
 var errPartly = errors.New("vault looks up only some of the tokens at the moment")
 
 // ask looks up all of r, and adds the versions of the keys that it finds to found.
-func (h *receiver) ask(ctx context.Context, r verifier.LookupRequest, found versions) error {
+func (h *Mount) ask(ctx context.Context, r verifier.LookupRequest, found versions) error {
 	return insist(ctx, func() error {
 		answer, err := h.Records.Lookup(ctx, r)
 		if err != nil {
