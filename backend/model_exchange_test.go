@@ -14,6 +14,17 @@ import (
 
 // This file has the rules for holders who replace their keys.
 
+// offered reports whether v was made for a holder, and has never been active. v may be nil.
+func (v *refVersion) offered() bool { return v != nil && len(v.got) > 0 && v.activated.IsZero() }
+
+// planned returns the pending version unless it is offered.
+func (k *refKey) planned() *refVersion {
+	if v := k.in("pending"); !v.offered() {
+		return v
+	}
+	return nil
+}
+
 // reach returns the versions that the holders of some can have got in exchange, with those.
 func (k *refKey) reach(had []int) []int {
 	all := slices.Clone(had)
@@ -141,11 +152,11 @@ func (x *modelMachine) followFirstUse(name string, k *refKey) {
 	}
 	kept, _ := stored.Version(v.number)
 	v.unused = kept.FirstUsedTime.IsZero()
-	if kept.PromoteAt.Equal(v.promoteAt) || kept.State != keyring.StatePending {
+	if v.unused || kept.FirstUsedTime.Equal(v.promoteAt) {
 		return
 	}
 	if v.used == 0 && !x.failed {
-		x.Fatalf("at %s version %d of %s is to be promoted at %s, and nobody has used it", stamp(x.now()), v.number, name, stamp(kept.PromoteAt))
+		x.Fatalf("at %s version %d of %s is to be promoted at %s, and nobody has used it", stamp(x.now()), v.number, name, stamp(kept.FirstUsedTime))
 	}
-	v.promoteAt = kept.PromoteAt
+	v.promoteAt = kept.FirstUsedTime
 }

@@ -249,7 +249,7 @@ func (k *refKey) replace(now time.Time, r refRole, wanted bool, leaked []*refVer
 	if wanted && !k.leased {
 		k.dropUnclaimable(now, r)
 	}
-	pending := k.in("pending")
+	pending := k.planned()
 	if k.dormant = !wanted || k.leased || pending == nil && !r.unattended(); k.dormant {
 		return nil, wanted && !k.leased
 	}

@@ -5,6 +5,8 @@ package backend
 import (
 	"slices"
 	"time"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 )
 
 func (k *refKey) add(r refRole) *refVersion {
@@ -29,11 +31,11 @@ func (k *refKey) activate(now time.Time, r refRole, v *refVersion) {
 	k.owed = append(k.owed, v.number)
 }
 
-// supersede begins the overlap of the active version, if there is one, and of imported
+// supersede begins the overlap of the active version, if there is one, of an offered one, and of imported
 // versions whose overlap has not begun, unless it is an imported one that takes over.
 func (k *refKey) supersede(now time.Time, r refRole, active *refVersion, by int, overlap time.Duration, narrowed []string) {
 	for _, v := range k.versions {
-		if v == active || v.awaits() && !k.version(by).brought {
+		if v == active || v.state == "pending" && v.offered() && v.number != by || v.awaits() && !k.version(by).brought {
 			k.overlap(now, r, v, by, overlap, narrowed)
 		}
 	}
@@ -41,7 +43,7 @@ func (k *refKey) supersede(now time.Time, r refRole, active *refVersion, by int,
 
 func (k *refKey) overlap(now time.Time, r refRole, v *refVersion, by int, overlap time.Duration, narrowed []string) {
 	v.superseded, v.by, v.window, v.narrowed = now, by, r.rollback, narrowed
-	v.overlapEnds = now.Add(overlap)
+	v.promoteAt, v.overlapEnds = time.Time{}, now.Add(overlap)
 	v.until = v.overlapEnds
 	if k.leased {
 		v.window = 0
@@ -73,6 +75,9 @@ func (k *refKey) endOlder(now time.Time, by *refVersion) {
 
 func (k *refKey) promote(now time.Time, r refRole) {
 	v := k.in("pending")
+	if v.offered() {
+		k.rotated, k.waits = now, false
+	}
 	k.supersede(now, r, k.in("active"), v.number, v.plannedOverlap, v.plannedNarrowed)
 	if v.plannedAlone {
 		k.endOlder(now, v)
@@ -85,7 +90,7 @@ func (k *refKey) promote(now time.Time, r refRole) {
 // max_accepted_versions is reached.
 func (k *refKey) lastChance(r refRole) (last, final time.Time) {
 	active := k.in("active")
-	if active == nil || active.expire.IsZero() || k.in("pending") != nil {
+	if active == nil || active.expire.IsZero() || k.planned() != nil {
 		return time.Time{}, time.Time{}
 	}
 	interval := r.period
@@ -135,31 +140,24 @@ func (k *refKey) rotate(t time.Time, r refRole, o rotation) (*refVersion, bool) 
 	r.accepted += o.room
 	alone := o.overlap != nil && overlap == 0 // an overlap of 0 in the request ends all other versions, too
 
-	if v := k.in("pending"); v != nil && len(v.got) > 0 && !alone { // a holder has it already
-		if k.closed(now, r) || overlap > r.maxOverlap {
-			return nil, false
-		}
-		k.rotated, k.waits = now, false
-		v.plannedOverlap, v.plannedNarrowed = overlap, o.narrowed
-		k.promote(now, r)
-		k.prune(now, r)
-		return v, true
-	}
 	active := k.in("active")
-	if active == nil || k.leased {
+	offer := k.in("pending").offered()
+	if active == nil || k.leased || offer && !alone {
 		delay = 0
 	}
-	if k.closed(now, r) || k.leased && k.acceptedAt(now) == 0 || k.in("pending") != nil && (delay > 0 || !alone) || overlap > r.maxOverlap {
+	if k.closed(now, r) || k.leased && k.acceptedAt(now) == 0 || k.in("pending") != nil && (delay > 0 || !alone && !offer) || overlap > r.maxOverlap {
 		return nil, false
 	}
 	if cutOver := delay == 0 && (alone || active != nil && overlap == 0); !cutOver && !k.makeRoom(now, r, o.force) {
 		return nil, false
 	}
 	v := k.add(r)
-	k.rotated, k.waits = now, false
+	if delay != keyring.UntilUsed {
+		k.rotated, k.waits = now, false
+	}
 	if delay > 0 {
 		v.promoteAt, v.plannedOverlap, v.plannedNarrowed, v.plannedAlone = now.Add(delay), overlap, o.narrowed, alone
-		if !active.expire.IsZero() {
+		if !active.expire.IsZero() && delay != keyring.UntilUsed {
 			left := active.expire.Sub(now)
 			v.promoteAt = soonest(v.promoteAt, active.expire.Add(-min(max(overlap, 3*time.Minute), left/2)))
 		}
@@ -186,7 +184,7 @@ func (k *refKey) rollback(t time.Time, r refRole, number int, revokeNewer, force
 		target = k.version(number)
 	} else {
 		for _, v := range slices.Backward(k.versions) {
-			if former != nil && v.number >= former.number || v.state == "pending" || v.awaits() || v.leaks {
+			if former != nil && v.number >= former.number || v.state == "pending" || v.offered() || v.awaits() || v.leaks {
 				continue
 			}
 			if target == nil {
@@ -202,7 +200,7 @@ func (k *refKey) rollback(t time.Time, r refRole, number int, revokeNewer, force
 		!target.expire.IsZero() && !now.Before(target.expire) || target.state == "retired" && !target.restorableAt(now) || !target.readable && !force {
 		return false
 	}
-	if pending := k.in("pending"); pending != nil && !revokeNewer {
+	if pending := k.planned(); pending != nil && !revokeNewer {
 		pending.retire(now)
 	}
 	if revokeNewer {
@@ -213,7 +211,7 @@ func (k *refKey) rollback(t time.Time, r refRole, number int, revokeNewer, force
 		}
 	}
 	leaves := former != nil && (revokeNewer || r.overlap == 0)
-	if (target.state == "retired" || target.beside) && !leaves && !k.makeRoom(now, r, force) {
+	if (target.state == "retired" || !target.counts()) && !leaves && !k.makeRoom(now, r, force) {
 		return false
 	}
 	k.supersede(now, r, k.in("active"), target.number, r.overlap, nil)
@@ -252,7 +250,7 @@ func (k *refKey) extend(t time.Time, r refRole, number int, by time.Duration) bo
 		return false
 	}
 	if v.state == "retired" {
-		if !v.beside && !k.makeRoom(now, r, false) {
+		if v.counts() && !k.makeRoom(now, r, false) {
 			return false
 		}
 		if v.until = end; r.drain {
@@ -325,7 +323,7 @@ func (k *refKey) revoke(t time.Time, r refRole, number int, all, compromised, ro
 				return nil, false
 			}
 			k.dormant = true
-		case k.in("pending") != nil:
+		case k.planned() != nil:
 			k.waits = false
 			k.promote(now, r)
 		default:
@@ -348,7 +346,9 @@ func (k *refKey) tick(t time.Time, r refRole) {
 	k.settle(now)
 	if v := k.in("pending"); v != nil && !k.closed(now, r) && !k.dormant &&
 		(k.in("active") == nil || !v.promoteAt.After(now) && (!v.handover || r.claimable)) {
+		unused := v.unused
 		k.promote(now, r)
+		k.waits = k.waits || unused
 	}
 	k.prune(now, r)
 }

@@ -133,7 +133,6 @@ func (x *modelMachine) follow(may, done bool, running map[string]bool) {
 			x.Fatalf("%s is gone", name)
 		}
 		r := x.ref.role(k.role)
-		handed := k.in("pending")
 		if may {
 			x.putOff(name, k, stored, r)
 		}
@@ -146,9 +145,6 @@ func (x *modelMachine) follow(may, done bool, running map[string]bool) {
 		}
 		x.drained(next, stored)
 		x.rotations(name, next, stored, r, running[k.role], done)
-		if done && running[k.role] && handed != nil && len(handed.got) > 0 && handed.number == next.latest() {
-			next.job = x.rounds[k.role] // it became active, and the rotation of the role has made no newer one
-		}
 		if diff := x.differs(next, stored); diff != "" {
 			x.Fatalf("at %s, after a tick, %s: %s", stamp(x.now()), name, diff)
 		}
@@ -158,7 +154,7 @@ func (x *modelMachine) follow(may, done bool, running map[string]bool) {
 		k.waits = k.waits && !done
 		// After a failure of storage, the model may have taken this rotation for a
 		// scheduled one.
-		if done && !x.failed && running[k.role] && x.ref.role(k.role).unattended() && !k.leased && !k.closed(x.now(), x.ref.role(k.role)) && !k.dormant && k.in("pending") == nil && k.job != x.rounds[k.role] && !x.sleeps(name, k.role) {
+		if done && !x.failed && running[k.role] && x.ref.role(k.role).unattended() && !k.leased && !k.closed(x.now(), x.ref.role(k.role)) && !k.dormant && k.planned() == nil && k.job != x.rounds[k.role] && !x.sleeps(name, k.role) {
 			x.Fatalf("at %s the rotation of role %s has finished and left %s out", stamp(x.now()), k.role, name)
 		}
 	}
@@ -202,10 +198,10 @@ func (x *modelMachine) putOff(name string, k *refKey, stored object, r refRole) 
 }
 
 // passedOver reports whether a rotation of the role without an overlap has ended the
-// pending version before its promotion, which was due. That version may be gone by now.
+// pending version, or any has superseded an offered one, before its promotion, which was due. That version may be gone by now.
 func (x *modelMachine) passedOver(k *refKey, stored object) bool {
 	v := k.in("pending")
-	return v != nil && x.cutOver[k.role] && !slices.ContainsFunc(versions(x, stored), func(shown object) bool {
+	return v != nil && (x.cutOver[k.role] || v.offered()) && !slices.ContainsFunc(versions(x, stored), func(shown object) bool {
 		lives := shown[fieldState] == "pending" || shown["activated_time"] != nil
 		return number(x, shown[fieldVersion]) == v.number && lives || shown["superseded_by"] != nil && number(x, shown["superseded_by"]) == v.number
 	})
@@ -242,11 +238,7 @@ func (x *modelMachine) drained(k *refKey, stored object) {
 // finished.
 func (x *modelMachine) rotations(name string, k *refKey, stored object, r refRole, running, done bool) {
 	latest := number(x, versions(x, stored)[0][fieldVersion])
-	v := k.in("pending")
-	promoted := v != nil && len(v.got) > 0 && slices.ContainsFunc(versions(x, stored), func(shown object) bool {
-		return number(x, shown[fieldVersion]) == v.number && shown["activated_time"] != nil
-	})
-	if latest == k.latest() && !promoted {
+	if latest == k.latest() {
 		return
 	}
 	due, job := k.due(x.now(), r), running && k.job != x.rounds[k.role] && r.unattended()

@@ -70,7 +70,7 @@ func (v *refVersion) retire(at time.Time) {
 		v.until = at
 	}
 	v.restorable, v.handover = time.Time{}, false
-	if (v.beside || !v.activated.IsZero()) && v.window > 0 && (v.expire.IsZero() || at.Before(v.expire)) {
+	if (v.beside || v.offered() || !v.activated.IsZero()) && v.window > 0 && (v.expire.IsZero() || at.Before(v.expire)) {
 		v.restorable = soonest(at.Add(v.window), v.expire)
 	} else {
 		v.readable = false
@@ -137,10 +137,12 @@ func (k *refKey) latest() int { return k.versions[len(k.versions)-1].number }
 // rotated since. Its overlap then has not begun.
 func (v *refVersion) awaits() bool { return v.beside && v.state == "retiring" && v.superseded.IsZero() }
 
+func (v *refVersion) counts() bool { return !v.beside && !v.offered() }
+
 // counted returns how many accepted versions count towards max_accepted_versions.
 func (k *refKey) counted(now time.Time) (n int) {
 	for _, v := range k.versions {
-		if v.accepted(now) && !v.beside {
+		if v.accepted(now) && v.counts() {
 			n++
 		}
 	}
@@ -183,7 +185,7 @@ func (k *refKey) ended(t time.Time, r refRole) bool {
 // retires the oldest retiring versions until it does.
 func (k *refKey) makeRoom(now time.Time, r refRole, force bool) bool {
 	for k.counted(now)+1 > r.accepted {
-		i := slices.IndexFunc(k.versions, func(v *refVersion) bool { return v.at(now) == "retiring" && !v.beside })
+		i := slices.IndexFunc(k.versions, func(v *refVersion) bool { return v.at(now) == "retiring" && v.counts() })
 		if i < 0 || !force {
 			return false
 		}

@@ -108,7 +108,7 @@ func (b *Backend) claimed(ctx context.Context, c *call, grant claim.Grant) (map[
 		if k.HandoverID != grant.EventID {
 			return nil, errNoClaim
 		}
-		v, _ = k.Active()
+		v, _ = k.ForHandover()
 	}
 	apiKey, err := c.keeper.Reveal(k, v)
 	if err == nil && apiKey == "" && len(grant.Sealed) > 0 {

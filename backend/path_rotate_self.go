@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/anomaly"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
@@ -192,7 +193,13 @@ func (b *Backend) rotateSelf(ctx context.Context, c *call) (*logical.Response, e
 	if err != nil {
 		return nil, err
 	}
-	made, err := c.keeper.Exchange(ctx, h.key.ID, h.from(c), h.version, keyring.Cause{Actor: rotateSelfPattern, Request: c.req.ID})
+	network, now := c.networkOf(h.addresses[len(h.addresses)-1]), c.store.Now()
+	seen, unknown, err := c.uses.SeenFrom(ctx, h.key.ID, now)
+	if err != nil {
+		return nil, err
+	}
+	doubtful := anomaly.NeverUsedFrom(now, network, seen, unknown)
+	made, err := c.keeper.Exchange(ctx, h.key.ID, h.from(c), doubtful, h.version, keyring.Cause{Actor: rotateSelfPattern, Request: c.req.ID})
 	if err != nil {
 		return nil, err
 	}
@@ -200,7 +207,7 @@ func (b *Backend) rotateSelf(ctx context.Context, c *call) (*logical.Response, e
 		return nil, errNotHeld
 	}
 	if made.Version != h.verdict.Version {
-		c.sightings.addOnce(sighting{keyID: h.key.ID, version: h.verdict.Version, kind: sawExchange, network: c.networkOf(h.addresses[len(h.addresses)-1])})
+		c.sightings.addOnce(sighting{keyID: h.key.ID, version: h.verdict.Version, kind: sawExchange, network: network})
 	}
 	v, _ := made.Key.Version(made.Version)
 	overlap := made.Role.OverlapPeriod

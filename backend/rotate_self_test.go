@@ -114,35 +114,6 @@ func TestAVerifierReportsTheFirstUse(t *testing.T) {
 	m.wantStates("acme", "retiring active")
 }
 
-// TestARotationMakesTheExchangedVersionCurrent checks that no other is made, whoever rotates the key.
-func TestARotationMakesTheExchangedVersionCurrent(t *testing.T) {
-	t.Parallel()
-	for name, rotate := range map[string]func(m *mount){
-		"by hand":   func(m *mount) { m.rotate("acme", nil) },
-		"its delay": func(m *mount) { m.rotate("acme", object{fieldActivationDelay: "10m"}) },
-		"the role":  func(m *mount) { m.write("roles/r/rotate", nil); m.tick() },
-		"planned":   func(m *mount) { m.clock.Advance(24 * time.Hour); m.tick() },
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			m := newMount(t)
-			m.selfRole(object{fieldRotationPeriod: "24h"})
-			first := m.key("acme", nil)
-			second := text(t, m.exchange(first)[fieldAPIKey])
-			if next := moment(t, m.read("keys/acme")[fieldNextRotation]); next.Sub(m.clock.Now()) > 24*time.Hour {
-				t.Errorf("the next rotation is planned for %s", next)
-			}
-			rotate(m)
-			m.wantStates("acme", "retiring active")
-			if m.read("static-creds/acme")[fieldAPIKey] != second {
-				t.Error("another version is current")
-			}
-			m.rotate("acme", object{fieldOverlapPeriod: 0})
-			m.wantCodes("RETIRED RETIRED", first, second)
-		})
-	}
-}
-
 func TestARotationWithoutOverlapLocksTheHolderOut(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
@@ -310,8 +281,9 @@ func TestALeakTakesWhatItsFinderCanHave(t *testing.T) {
 			return first, m.rotate("acme", nil)
 		}, "VALID"},
 		"got first by the customer, and made current by an operator": {func(m *mount, first string) (string, string) {
-			m.exchange(first)
-			return first, m.rotate("acme", nil)
+			second := text(m.t, m.exchange(first)[fieldAPIKey])
+			m.write("promote/acme", nil)
+			return first, second
 		}, "COMPROMISED"},
 		"made current again by a rollback": {func(m *mount, first string) (string, string) {
 			second := m.rotate("acme", nil)

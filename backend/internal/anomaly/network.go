@@ -57,14 +57,20 @@ func (d *Detector) Networks(now time.Time, keyID string, seen []Seen, unknown ti
 // Exchange judges that a holder of a version got a newer one for it, from a network. It reports a
 // finding if the key was never used from there. seen and unknown are those of Networks.
 func (d *Detector) Exchange(now time.Time, keyID string, version int, from record.Network, seen []Seen, unknown time.Time) (Finding, bool) {
-	known := now.Add(-settled)
-	old := slices.ContainsFunc(seen, func(s Seen) bool { return !s.First.After(known) })
-	if from == 0 || !old || !unknown.Before(known) || slices.ContainsFunc(seen, func(s Seen) bool { return s.Network == from }) {
+	if !NeverUsedFrom(now, from, seen, unknown) {
 		return Finding{}, false
 	}
 	f := Finding{Time: now, KeyID: keyID, Kind: UnseenSource, Version: version}
 	f.Evidence = fmt.Sprintf("version %d was exchanged for a newer one from %s, where the key was never used", version, from)
 	return f, d.report(&f, exchanged)
+}
+
+// NeverUsedFrom reports whether the networks of a key have been known for long enough, and from is none
+// of them.
+func NeverUsedFrom(now time.Time, from record.Network, seen []Seen, unknown time.Time) bool {
+	known := now.Add(-settled)
+	old := slices.ContainsFunc(seen, func(s Seen) bool { return !s.First.After(known) })
+	return from != 0 && old && unknown.Before(known) && !slices.ContainsFunc(seen, func(s Seen) bool { return s.Network == from })
 }
 
 // newcomer returns the only new network of a key, and how many others go on.

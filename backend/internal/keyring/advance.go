@@ -25,6 +25,9 @@ func (k *Key) Advance(c Cause, p Policy, drained Drained) *Key {
 	_, hasActive := n.Active()
 	if pending, ok := n.Pending(); ok && n.ClosedBy(c.Now, p) == nil && !n.Dormant() && (!hasActive || clock.Reached(pending.PromoteTime(), c.Now)) {
 		n.promote(c, p, pending)
+		if pending.AwaitsUse() { // it only fills a gap: a key that rotates by itself gets a new version
+			n.RotateAt = c.Now
+		}
 		changed = true
 	}
 	changed = n.beginMissedOverlaps(c, p) || changed

@@ -59,12 +59,15 @@ func (v *Version) acceptBeside(c Cause, p Policy) {
 	v.OverlapEnds = v.AcceptedUntil
 }
 
-// countAccepted returns how many of the versions that are accepted at now count towards
-// Policy.MaxAccepted: all but those that were imported in addition to another.
+// counts reports whether v counts towards Policy.MaxAccepted while it is accepted. Offered versions
+// do not, nor do those that were imported in addition to another.
+func (v *Version) counts() bool { return !v.Beside && !v.Offered() }
+
+// countAccepted returns how many of the versions that are accepted at now count.
 func (k *Key) countAccepted(now time.Time) int {
 	n := 0
 	for i := range k.Versions {
-		if v := &k.Versions[i]; !v.Beside && v.AcceptedAt(now) {
+		if v := &k.Versions[i]; v.counts() && v.AcceptedAt(now) {
 			n++
 		}
 	}

@@ -5,15 +5,15 @@ package keyring
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
-
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // The holder of a key can exchange it for the version that takes its place. If there is none, a
-// new one is made. It stays pending until it is first used, because only then does the holder
-// need an overlap. Whoever had one version can so have the later ones, too: what a version was
-// exchanged for is stored, and ends with it if it has leaked.
+// new one is offered: it is pending until it is first used, and until then the active version and
+// the schedule stay as they are. A rotation or a rollback supersedes it like the active version.
+// The holder of one version can so get the later ones, too: what a version was exchanged for is
+// stored, and ends with it if it has leaked.
 
 const (
 	// UntilUsed is the ActivationDelay of a version that becomes active when it is first used.
@@ -39,7 +39,7 @@ func (k *Key) InExchangeFor(number int, now time.Time) (int, error) {
 		return 0, refuse(ErrFinal, "the overlap of this API key is over")
 	case number != active.Number:
 		return active.Number, nil
-	case waits && pending.HandedOut():
+	case waits && pending.Offered():
 		return pending.Number, nil
 	case waits:
 		return 0, refuse(ErrPendingExists, "a newer API key will take the place of this one at %s: ask again then", formatTime(pending.PromoteAt))
@@ -76,37 +76,69 @@ func (k *Key) WithExchange(c Cause, number, got int, from string) *Key {
 	return n
 }
 
-// RotateToPending is Rotate for a key whose pending version a holder has got: that becomes active.
-func (k *Key) RotateToPending(c Cause, p Policy, o RotateOptions) (*Key, error) {
-	n := k.Clone()
-	v := n.at(k.Latest())
-	v.PlannedOverlap, v.PlannedScopes = o.Overlap, o.OverlapScopes
-	n.LastRotation, n.RotateAt = k.Now(c.Now), time.Time{}
-	next, err := n.Promote(c, p, v.Number)
-	if err == nil {
-		err = k.checkOverlap(p, o.Overlap)
+// WithDoubt returns a copy of k in which a version is doubtful from now on, or k itself if that is
+// recorded already.
+func (k *Key) WithDoubt(number int, now time.Time) *Key {
+	if v, ok := k.Version(number); !ok || !v.DoubtedTime.IsZero() {
+		return k
 	}
-	return next, err
+	n := k.Clone()
+	n.at(number).DoubtedTime = now
+	return n
 }
 
-// HandedOut reports whether a holder has got v in exchange for another version.
-func (v *Version) HandedOut() bool { return len(v.HandedTo) > 0 }
+// Doubtful reports whether a holder has got a version from a network in which the key was never
+// used, and when. That holder may not be the customer.
+func (k *Key) Doubtful(number int) (since time.Time, doubtful bool) {
+	v, _ := k.Version(number)
+	if !v.DoubtedTime.IsZero() {
+		return v.DoubtedTime, true
+	}
+	for _, e := range k.History { // older plugins recorded only the finding
+		if e.Type == EventAnomalyDetected && slices.Contains(v.ExchangedFor, e.Version) && !e.Time.Before(v.CreatedTime) &&
+			strings.Contains(e.Detail, "was exchanged for a newer one") {
+			return e.Time, true
+		}
+	}
+	return time.Time{}, false
+}
+
+// ForHandover returns the version that a hand-over link delivers: the offered one unless it is
+// doubtful, and otherwise the active one. A key without an active version has none.
+func (k *Key) ForHandover() (Version, bool) {
+	active, ok := k.Active()
+	if pending, _ := k.Pending(); ok && pending.Offered() && len(pending.Sealed) > 0 {
+		if _, doubtful := k.Doubtful(pending.Number); !doubtful {
+			return pending, true
+		}
+	}
+	return active, ok
+}
+
+// Offered reports whether a holder has got v in exchange for another version, and v has never been
+// active. It is pending, or was superseded before it became active.
+func (v *Version) Offered() bool { return len(v.HandedTo) > 0 && v.ActivatedTime.IsZero() }
+
+// Planned returns a copy of the pending version if a rotation with a delay has made it, and not an
+// exchange.
+func (k *Key) Planned() (Version, bool) {
+	if pending, ok := k.Pending(); ok && !pending.Offered() {
+		return pending, true
+	}
+	return Version{}, false
+}
 
 // AwaitsUse reports whether v is pending until the holder who has asked for it first uses it. No
 // rollover is under way because of such a version.
 func (v *Version) AwaitsUse() bool {
-	return v.State == StatePending && v.HandedOut() && v.FirstUsedTime.IsZero()
+	return v.State == StatePending && v.Offered() && v.FirstUsedTime.IsZero()
 }
 
 // PromoteTime returns when a pending version becomes active. It is zero if that is not known,
 // because the version awaits its first use.
 func (v *Version) PromoteTime() time.Time {
-	switch {
-	case !v.HandedOut():
-	case !v.FirstUsedTime.IsZero(): // older plugins record the use, and leave PromoteAt as it is
-		return clock.NoLater(v.PromoteAt, v.FirstUsedTime)
-	case !v.PromoteAt.Before(v.CreatedTime.Add(UntilUsed)):
-		return time.Time{}
+	if v.Offered() {
+		return v.FirstUsedTime // whatever older plugins have left in PromoteAt
 	}
 	return v.PromoteAt
 }

@@ -58,7 +58,7 @@ func (k *Key) Extend(c Cause, p Policy, version int, by time.Duration) (*Key, er
 		return nil, refuse(ErrNotLater, "overlap_period must be above 0s to extend version %d of %s", number, k.Label())
 	}
 	if state == StateRetired {
-		if !v.Beside {
+		if v.counts() {
 			if err := n.makeRoom(c, p, false, "wait, or retire it", "raise max_accepted_versions"); err != nil {
 				return nil, err
 			}

@@ -108,17 +108,8 @@ type change = func(*keyring.Key) (*keyring.Key, error)
 
 func (f *fixture) rotate(when time.Duration, o keyring.RotateOptions) change {
 	return func(k *keyring.Key) (*keyring.Key, error) {
-		return rotated(k, at(when), f.p, o)
+		return k.Rotate(at(when), f.p, material(k.Latest()+1), o)
 	}
-}
-
-// rotated rotates k to a new version, or to the pending one if a holder has got that, as lifecycle
-// does.
-func rotated(k *keyring.Key, c keyring.Cause, p keyring.Policy, o keyring.RotateOptions) (*keyring.Key, error) {
-	if pending, _ := k.Pending(); pending.HandedOut() && !o.EndOlder {
-		return k.RotateToPending(c, p, o)
-	}
-	return k.Rotate(c, p, material(k.Latest()+1), o)
 }
 
 func (f *fixture) overlap(when, overlap time.Duration) change {

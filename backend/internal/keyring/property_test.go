@@ -41,6 +41,8 @@ type twin struct {
 	// that were used.
 	got      map[int][]int
 	used     map[int]bool
+	offered  map[int]bool // made for a holder, and never active
+	beyond   int          // how many versions may exceed max_accepted_versions
 	disabled bool
 	seen     time.Duration
 	p        keyring.Policy
@@ -84,6 +86,7 @@ func (w *twin) accepted(at time.Duration) (versions []int) {
 
 func (w *twin) activate(version int, now time.Duration) {
 	w.befall(version, "activated", 0)
+	delete(w.offered, version)
 	if _, before := w.expire[version]; !before && w.p.VersionTTL > 0 {
 		w.expire[version] = now + w.p.VersionTTL
 	}
@@ -107,6 +110,20 @@ func (w *twin) supersede(now, overlap time.Duration) {
 	w.active = 0
 }
 
+// replace is supersede for a rotation or a rollback: an offered version gets the overlap, too.
+func (w *twin) replace(now, overlap time.Duration) {
+	w.supersede(now, overlap)
+	if w.offered[w.pending] {
+		w.active, w.pending = w.pending, 0
+		w.supersede(now, overlap)
+	}
+}
+
+// counted returns those of the accepted versions that count towards max_accepted_versions.
+func (w *twin) counted(at time.Duration) []int {
+	return slices.DeleteFunc(w.accepted(at), func(version int) bool { return w.offered[version] })
+}
+
 // alone ends every version except the given one, which takes over.
 func (w *twin) alone(version int, now time.Duration) {
 	if version != w.pending {
@@ -125,7 +142,11 @@ func (w *twin) promote() {
 	if w.planLone {
 		w.alone(w.pending, w.seen)
 	}
+	offered := w.offered[w.pending]
 	w.activate(w.pending, w.seen)
+	if offered && len(w.counted(w.seen)) > w.p.MaxAccepted { // an extension has taken its room
+		w.beyond = 1
+	}
 }
 
 // age clears the active version if its own end is over.
@@ -161,6 +182,7 @@ func (m *machine) now() time.Duration { return max(m.clock, m.w.seen) }
 
 func start(t *rapid.T) *machine {
 	p := keyring.Policy{
+		Overlap:            time.Hour,
 		MaxOverlap:         48 * time.Hour,
 		ExtendUntilDrained: rapid.Bool().Draw(t, "extend_until_drained"),
 		RollbackWindow:     rapid.SampledFrom([]time.Duration{0, time.Hour, 24 * time.Hour}).Draw(t, "rollback_window"),
@@ -170,6 +192,7 @@ func start(t *rapid.T) *machine {
 	p.MaxVersions = rapid.IntRange(p.MaxAccepted, 6).Draw(t, "max_versions")
 	k := keyring.Create(keyring.Key{ID: "EXAMPLEkey01", Name: "billing"}, at(0), p, material(1))
 	w := &twin{facts: map[int][]fact{}, expire: map[int]time.Duration{}, replaced: map[int]time.Duration{}, got: map[int][]int{}, used: map[int]bool{}, p: p}
+	w.offered = map[int]bool{}
 	w.befall(1, "made", 0)
 	w.activate(1, 0)
 	return &machine{T: t, k: k, w: w, made: 1}
@@ -225,11 +248,11 @@ func (m *machine) rotate() {
 	o.EndOlder = o.Overlap == 0 && rapid.Bool().Draw(m.T, "end older")
 	w := m.w
 	before := m.encode(m.k)
-	next, err := rotated(m.k, at(m.clock), w.p, o)
+	next, err := m.k.Rotate(at(m.clock), w.p, material(m.made+1), o)
 	now := m.now()
-	accepted := len(w.accepted(now))
+	accepted := len(w.counted(now))
 	alive := w.active != 0 && w.until(w.active) > now
-	if !alive {
+	if !alive || w.offered[w.pending] && !o.EndOlder {
 		o.ActivationDelay = 0
 	}
 	cutOver := (alive && o.Overlap == 0 || o.EndOlder) && o.ActivationDelay == 0
@@ -239,16 +262,9 @@ func (m *machine) rotate() {
 			accepted = 1
 		}
 	}
-	handed := len(w.got[w.pending]) > 0 && !o.EndOlder
-	if want := !w.disabled && (handed || (w.pending == 0 || o.EndOlder && o.ActivationDelay == 0) && (cutOver || accepted < w.p.MaxAccepted)); want != (err == nil) {
+	free := w.pending == 0 || (o.EndOlder || w.offered[w.pending]) && o.ActivationDelay == 0
+	if want := !w.disabled && free && (cutOver || accepted < w.p.MaxAccepted); want != (err == nil) {
 		m.Fatalf("rotate: %v, but the twin would do it: %t", err, want)
-	}
-	if handed {
-		if m.apply(next, err, before) {
-			w.plan = o.Overlap
-			w.promote()
-		}
-		return
 	}
 	// Which versions had to make room is the only thing that the twin learns from the key.
 	forced := m.forcedOut(next)
@@ -267,7 +283,7 @@ func (m *machine) rotate() {
 		}
 		return
 	}
-	w.supersede(now, o.Overlap)
+	w.replace(now, o.Overlap)
 	if o.EndOlder {
 		w.alone(m.made, now)
 	}
@@ -281,7 +297,7 @@ func (m *machine) forcedOut(next *keyring.Key) (versions []int) {
 		return nil
 	}
 	spared := false
-	for _, version := range m.w.accepted(m.now()) {
+	for _, version := range m.w.counted(m.now()) {
 		v, kept := next.Version(version)
 		switch {
 		case kept && v.Reason == "retired early to make room" && !spared, !kept && !spared:
@@ -317,9 +333,7 @@ func (m *machine) exchange() {
 		got = m.made
 		w.befall(got, "made", 0)
 		w.pending, w.plan, w.planAt, w.planLone = got, time.Hour, always, false
-		if expire, aged := w.expire[w.active]; aged {
-			w.planAt = min(w.planAt, expire-min(time.Hour, (expire-now)/2))
-		}
+		w.offered[got] = true
 	}
 	if had != got {
 		w.got[got] = append(w.got[got], had)
@@ -370,7 +384,7 @@ func (m *machine) rollback() {
 			}
 		}
 	}
-	if w.pending != 0 {
+	if w.pending != 0 && (o.RevokeNewer || !w.offered[w.pending]) {
 		w.befall(w.pending, "retired", 0)
 		w.pending = 0
 	}
@@ -383,7 +397,7 @@ func (m *machine) rollback() {
 		}
 		w.active = 0
 	}
-	w.supersede(w.seen, o.Overlap)
+	w.replace(w.seen, o.Overlap)
 	w.activate(version, w.seen)
 }
 
@@ -453,9 +467,10 @@ func (m *machine) revoke() {
 		w.forced = w.forced || o.All
 	case o.Successor == nil:
 		w.forced = true
-	case w.pending != 0:
+	case w.pending != 0 && !w.offered[w.pending]:
 		w.promote()
 	default:
+		w.replace(w.seen, w.p.Overlap)
 		m.made++
 		w.befall(m.made, "made", 0)
 		w.activate(m.made, w.seen)
@@ -542,8 +557,8 @@ func (m *machine) check() {
 		if !slices.Equal(want, got) {
 			m.Fatalf("accepted after %s: %v, the twin says %v", when, got, want)
 		}
-		if len(got) > m.w.p.MaxAccepted {
-			m.Fatalf("accepted after %s: %v, more than %d", when, got, m.w.p.MaxAccepted)
+		if counted := m.w.counted(when); len(counted) > m.w.p.MaxAccepted+m.w.beyond {
+			m.Fatalf("accepted after %s: %v, more than %d", when, counted, m.w.p.MaxAccepted)
 		}
 		aged := m.w.p.VersionTTL > 0 && (m.w.active == 0 || m.w.until(m.w.active) <= max(when, m.w.seen))
 		if len(got) == 0 && !m.w.forced && !aged {

@@ -16,8 +16,9 @@ type RevokeOptions struct {
 	// Compromised says that it leaked.
 	Compromised bool
 	// Successor, if not nil, becomes active in the same commit if the active version ends, or
-	// if All is set and there was none. A pending version takes its place, if there is one. A
-	// leased key gets no successor: its holder reads a new key.
+	// if All is set and there was none. A planned version takes its place, if there is one;
+	// an offered one gets the overlap of the role. A leased key gets no successor: its holder
+	// reads a new key.
 	Successor *Material
 	// EndPending ends a pending version instead of giving it the place of the active one,
 	// because nobody would get it.
@@ -91,11 +92,11 @@ func (k *Key) EndedBy(o RevokeOptions) []int {
 }
 
 // replaceEnded gives the key an active version after former, the active one, was ended: the
-// pending version unless o.EndPending ends it, or else o.Successor. Without o.Successor the key is left without an active
+// planned version unless o.EndPending ends it, or else o.Successor. Without o.Successor the key is left without an active
 // version, which is refused (ErrEndsActive) unless o.Force is set. A leased key never gets a
 // successor.
 func (k *Key) replaceEnded(c Cause, p Policy, o RevokeOptions, former int) error {
-	if pending, ok := k.Pending(); ok && o.EndPending {
+	if pending, ok := k.Planned(); ok && o.EndPending {
 		k.retireEarly(c, k.at(pending.Number), "no client could have claimed it")
 	}
 	if o.Successor == nil || k.Leased() {
@@ -111,7 +112,7 @@ func (k *Key) replaceEnded(c Cause, p Policy, o RevokeOptions, former int) error
 			"or force=true to leave the key without an active version", former, k.Label(), why)
 	}
 	k.RotateAt, k.Blocked = time.Time{}, ""
-	if pending, ok := k.Pending(); ok {
+	if pending, ok := k.Planned(); ok {
 		k.promote(c, p, pending)
 		return nil
 	}

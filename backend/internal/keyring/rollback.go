@@ -23,8 +23,8 @@ type RollbackOptions struct {
 }
 
 // Rollback makes a retiring version, or a retired one inside its rollback
-// window, active again. The former active version is accepted for a full
-// overlap from now, a pending one is retired, other retiring ones keep their
+// window, active again. The former active version and an offered one are accepted
+// for a full overlap from now, a planned one is retired, other retiring ones keep their
 // deadlines, and the next automatic rotation is due as after a rotation at c.Now.
 //
 // It is refused for a version that has ended for good (ErrFinal), that is past
@@ -46,7 +46,7 @@ func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
 	if err := n.checkOverlap(p, o.Overlap); err != nil {
 		return nil, err
 	}
-	if pending, ok := n.Pending(); ok && !o.RevokeNewer {
+	if pending, ok := n.Planned(); ok && !o.RevokeNewer {
 		n.at(pending.Number).retire(c.Now, "rolled back before its promotion")
 		n.Record(c, EventVersionRetired, pending.Number, "rolled back before its promotion")
 	}
@@ -56,7 +56,7 @@ func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
 	// Where the former active version leaves the window, the target takes its
 	// place, and nothing has to make room.
 	leaves := hasFormer && (o.RevokeNewer || o.Overlap == 0)
-	if (n.at(target).State == StateRetired || n.at(target).Beside) && !leaves {
+	if (n.at(target).State == StateRetired || !n.at(target).counts()) && !leaves {
 		if err := n.makeRoom(c, p, o.Force, "wait, retire it, or set force=true to retire it early", "raise max_accepted_versions"); err != nil {
 			return nil, err
 		}
@@ -67,9 +67,7 @@ func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
 	}
 	n.Record(c, EventKeyRolledBack, target, "from "+from)
 	n.makeActive(c, p, target, RotateOptions{Overlap: o.Overlap})
-	n.LastRotation = c.Now
-	n.RotateAt = time.Time{}
-	n.Blocked = ""
+	n.restartSchedule(c.Now)
 	n.prune(c.Now, p.MaxVersions)
 	return n, nil
 }
@@ -117,7 +115,7 @@ func (k *Key) newestBefore(now time.Time, active int) int {
 	fallback := 0
 	for i := len(k.Versions) - 1; i >= 0; i-- {
 		v := &k.Versions[i]
-		if active != 0 && v.Number >= active || v.State == StatePending || v.AwaitsRotation() || v.EndsCompromised {
+		if active != 0 && v.Number >= active || v.State == StatePending || v.Offered() || v.AwaitsRotation() || v.EndsCompromised {
 			continue
 		}
 		fallback = cmp.Or(fallback, v.Number)

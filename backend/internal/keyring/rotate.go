@@ -67,11 +67,13 @@ func Create(k Key, c Cause, p Policy, m Material, beside ...Material) *Key {
 // retiring: accepted for the overlap, or with p.ExtendUntilDrained until it has drained, for
 // p.MaxOverlap at most, and never past its own age. With a delay the new version is pending
 // until the delay is over. The delay does not count for a key without an active version, which
-// gets one at once, nor for a leased key, whose holder is the one who asks. Overlaps of earlier
+// gets one at once, nor for a leased key, whose holder is the one who asks, nor if a version is
+// offered, which gets the same overlap as the active one. With the delay UntilUsed, the new
+// version is itself offered, and the schedule of the key stays as it is. Overlaps of earlier
 // versions go on, unless o.EndOlder ends them when the new version becomes active. Old versions
 // beyond p.MaxVersions go; see prune. The new key has an event for each change.
 //
-// It is refused while the key is disabled (ErrDisabled) or expired (ErrExpired), while another
+// It is refused while the key is disabled (ErrDisabled) or expired (ErrExpired), while a planned
 // version is pending that it does not end (ErrPendingExists), if the overlap is longer than
 // p.MaxOverlap (ErrOverlapTooLong), if more than p.MaxAccepted versions would be accepted
 // (ErrWindowFull), and once all leases of a leased key have ended (ErrFinal).
@@ -89,7 +91,13 @@ func (k *Key) Rotate(c Cause, p Policy, m Material, o RotateOptions) (*Key, erro
 		delay = 0
 	}
 	pending, waits := n.Pending()
-	if waits && (delay > 0 || !o.EndOlder) {
+	switch offered := pending.Offered(); {
+	case offered && delay > 0 && o.EndOlder: // without its delay, this rotation would cut clients off
+		return nil, refuse(ErrPendingExists, "a customer has got version %d of %s, so a rotation cannot be delayed: "+
+			"omit activation_delay to end all older versions now, or give an overlap_period", pending.Number, k.Label())
+	case offered:
+		delay = 0
+	case waits && (delay > 0 || !o.EndOlder):
 		return nil, refuse(ErrPendingExists, "version %d of %s is pending: promote it before the next rotation", pending.Number, k.Label())
 	}
 	if err := n.checkOverlap(p, o.Overlap); err != nil {
@@ -105,9 +113,9 @@ func (k *Key) Rotate(c Cause, p Policy, m Material, o RotateOptions) (*Key, erro
 		}
 	}
 	next := n.append(c, m)
-	n.LastRotation = c.Now
-	n.RotateAt = time.Time{}
-	n.Blocked = ""
+	if delay != UntilUsed {
+		n.restartSchedule(c.Now)
+	}
 	if delay > 0 {
 		v := n.at(next)
 		v.PromoteAt = promotion(c.Now, delay, o.Overlap, active)
@@ -121,6 +129,11 @@ func (k *Key) Rotate(c Cause, p Policy, m Material, o RotateOptions) (*Key, erro
 	return n, nil
 }
 
+// restartSchedule makes the next automatic rotation count from now.
+func (k *Key) restartSchedule(now time.Time) {
+	k.LastRotation, k.RotateAt, k.Blocked = now, time.Time{}, ""
+}
+
 const notRotated = "%s %s and is not rotated: set %s first"
 
 // ExpiryLead is how long before the maximum age of its active version a key gets a successor.
@@ -132,7 +145,7 @@ const ExpiryLead = 3 * time.Minute
 // remaining time if that is shorter.
 func promotion(now time.Time, delay, overlap time.Duration, active Version) time.Time {
 	at := now.Add(delay)
-	if active.ExpireTime.IsZero() {
+	if active.ExpireTime.IsZero() || delay == UntilUsed {
 		return at
 	}
 	left := active.ExpireTime.Sub(now)
@@ -164,19 +177,24 @@ func (k *Key) Promote(c Cause, p Policy, version int) (*Key, error) {
 	return n, nil
 }
 
-// promote makes the pending version active, with the options of the rotation that made it.
+// promote makes the pending version active, with the options of the rotation that made it. For
+// an offered version, the schedule counts from now.
 func (k *Key) promote(c Cause, p Policy, pending Version) {
-	v := k.at(pending.Number)
-	v.PromoteAt = time.Time{}
-	v.PlannedOverlap = 0
-	v.PlannedScopes = nil
-	v.PlannedEndOlder = false
+	k.at(pending.Number).dropPlan()
+	if pending.Offered() {
+		k.restartSchedule(c.Now)
+	}
 	if k.RotateAt.IsZero() {
 		k.Blocked = "" // the promotion is no longer put off
 	}
 	k.makeActive(c, p, pending.Number, RotateOptions{
 		Overlap: pending.PlannedOverlap, OverlapScopes: pending.PlannedScopes, EndOlder: pending.PlannedEndOlder,
 	})
+}
+
+// dropPlan removes what v has only while it is pending.
+func (v *Version) dropPlan() {
+	v.PromoteAt, v.PlannedOverlap, v.PlannedScopes, v.PlannedEndOlder = time.Time{}, 0, nil, false
 }
 
 // append adds m as the next version, which is pending, and returns its number.
@@ -190,7 +208,8 @@ func (k *Key) append(c Cause, m Material) int {
 	return number
 }
 
-// makeActive makes the version with this number the active one, which supersedes the former one.
+// makeActive makes the version with this number the active one, which supersedes the former one,
+// and an offered one that is pending.
 // It also supersedes those that were imported in addition to it, unless it is such a version itself:
 // after a rollback, the others still await the first rotation.
 //
@@ -198,7 +217,8 @@ func (k *Key) append(c Cause, m Material) int {
 func (k *Key) makeActive(c Cause, p Policy, number int, o RotateOptions) {
 	imported := k.at(number).Imported
 	for i := range k.Versions {
-		if v := &k.Versions[i]; v.Number != number && (v.State == StateActive || v.AwaitsRotation() && !imported) {
+		v := &k.Versions[i]
+		if v.Number != number && (v.State == StateActive || v.State == StatePending && v.Offered() || v.AwaitsRotation() && !imported) {
 			k.supersede(c, p, v, number, o)
 		}
 	}
@@ -226,6 +246,7 @@ func (k *Key) makeActive(c Cause, p Policy, number int, o RotateOptions) {
 // has drained. v is never accepted past its own age, or past the longest life of its lease.
 func (k *Key) supersede(c Cause, p Policy, v *Version, by int, o RotateOptions) {
 	v.Reason = ""
+	v.dropPlan()
 	v.SupersededBy, v.SupersededTime = by, c.Now
 	v.Reminded, v.JudgedAtPercent, v.Health, v.HealthTime = 0, 0, "", time.Time{}
 	v.RollbackWindow = p.RollbackWindow
@@ -294,7 +315,7 @@ func (k *Key) makeRoom(c Cause, p Policy, force bool, remedy, otherwise string) 
 // Policy.MaxAccepted, or nil.
 func (k *Key) oldestRetiring(now time.Time) *Version {
 	for i := range k.Versions {
-		if v := &k.Versions[i]; !v.Beside && v.StateAt(now) == StateRetiring {
+		if v := &k.Versions[i]; v.counts() && v.StateAt(now) == StateRetiring {
 			return v
 		}
 	}

@@ -147,7 +147,7 @@ func (s *story) do(line string) []string {
 		s.role(w)
 		return nil
 	case "create":
-		s.k = named(s.T, s.p).k
+		s.k, s.now = named(s.T, s.p).k, 0
 	case "lease":
 		f := leased(s.T, s.p)
 		f.k.Versions[0].ExpireTime = t0.Add(w.setting(s, "ttl", time.Hour))

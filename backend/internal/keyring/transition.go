@@ -55,7 +55,7 @@ func (k *Key) cloneSettled(c Cause) (n *Key, at Cause, changed bool) {
 	for i := range n.Versions {
 		v := &n.Versions[i]
 		if end, timed := v.timedEnd(); timed && !c.Now.Before(end) {
-			if _, waiting := n.Pending(); v.State == StateActive && !waiting && !n.Leased() {
+			if _, waiting := n.Planned(); v.State == StateActive && !waiting && !n.Leased() {
 				// The key has lost its active version. If it rotates by itself, it gets a
 				// new one now, and not only when its period is over.
 				n.RotateAt = c.Now

@@ -97,6 +97,9 @@ type Version struct {
 	// networks of the holders. See InExchangeFor.
 	ExchangedFor []int    `json:"exchanged_for,omitempty"`
 	HandedTo     []string `json:"handed_to,omitempty"`
+	// DoubtedTime is when a holder first got it from a network in which the key was never used.
+	// Key.Doubtful reads it.
+	DoubtedTime time.Time `json:"doubted_time,omitzero"`
 	// Reminded is the last of the role's reminders that was handled, in percent of the overlap.
 	Reminded int `json:"reminded,omitempty"`
 	// JudgedAtPercent is the last point at which the rollover was judged, in percent of the overlap.
@@ -202,7 +205,7 @@ func (v *Version) retire(at time.Time, reason string) {
 		v.AcceptedUntil = at
 	}
 	v.RestorableUntil, v.Handover = time.Time{}, nil
-	if (v.Beside || !v.ActivatedTime.IsZero()) && v.RollbackWindow > 0 && !v.ExpiredAt(at) {
+	if v.RollbackWindow > 0 && !v.ExpiredAt(at) {
 		v.RestorableUntil = clock.NoLater(at.Add(v.RollbackWindow), v.ExpireTime)
 	} else {
 		v.Sealed = nil

@@ -138,11 +138,11 @@ func (kp *Keeper) rotateIfDue(ctx context.Context, k *keyring.Key, r *role.Role,
 	return next, err
 }
 
-// retryAfter returns when to try a refused rotation again: at the promotion of the pending
+// retryAfter returns when to try a refused rotation again: at the promotion of the planned
 // version, or else at the first end of an overlap, but in an hour at the latest.
 func (kp *Keeper) retryAfter(k *keyring.Key, now time.Time) time.Time {
-	if pending, ok := k.Pending(); ok {
-		return pending.PromoteAt // one that awaits its first use blocks no rotation
+	if pending, ok := k.Planned(); ok {
+		return pending.PromoteAt
 	}
 	retry := now.Add(time.Hour)
 	for i := range k.Versions {

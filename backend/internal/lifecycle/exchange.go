@@ -16,9 +16,10 @@ import (
 // repetition gets the same one, and stores nothing.
 //
 // allowed returns the number of the version that the holder has, or an error if it gets nothing
-// for that. from says in the history where the holder is.
+// for that. from says in the history where the holder is. doubtful says that the key was never
+// used there.
 func (kp *Keeper) Exchange(
-	ctx context.Context, id, from string, allowed func(k *keyring.Key, r *role.Role, now time.Time) (int, error), cause keyring.Cause,
+	ctx context.Context, id, from string, doubtful bool, allowed func(k *keyring.Key, r *role.Role, now time.Time) (int, error), cause keyring.Cause,
 ) (*Made, error) {
 	made := &Made{}
 	_, after, r, err := kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
@@ -43,6 +44,9 @@ func (kp *Keeper) Exchange(
 		}
 		if err != nil || made.Token == "" {
 			return k, err
+		}
+		if doubtful && made.Version != number {
+			next = next.WithDoubt(made.Version, cause.Now)
 		}
 		return next.WithExchange(cause, number, made.Version, from), nil
 	})

@@ -102,13 +102,13 @@ func (kp *Keeper) CanReplace(ctx context.Context, k *keyring.Key, leak keyring.L
 
 // mintSuccessor makes the token that takes the place of the active version, see NeedsSuccessor.
 // It returns nil if none is needed, and nil with the reason if nobody could read it. If the
-// pending version can take the place, it returns an empty Material, which only says that a
+// planned version can take the place, it returns an empty Material, which only says that a
 // successor is wanted.
 func (kp *Keeper) mintSuccessor(ctx context.Context, k *keyring.Key, r *role.Role, leak keyring.Leak, now time.Time) (*keyring.Material, string, error) {
 	if !k.NeedsSuccessor(leak, now) {
 		return nil, "", nil
 	}
-	if pending, ok := k.Pending(); ok && !slices.Contains(k.Leaked(leak, now), pending.Number) {
+	if pending, ok := k.Planned(); ok && !slices.Contains(k.Leaked(leak, now), pending.Number) {
 		why, err := kp.nobodyGets(ctx, k, pending)
 		if err != nil {
 			return nil, "", err

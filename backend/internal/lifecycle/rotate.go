@@ -116,17 +116,14 @@ func (w RotateOverrides) unattendedOptions(r *role.Role, now time.Time) (o keyri
 	return o, wait
 }
 
-// nextVersion rotates k to a new version, or to the pending one if a holder has it, unless o
-// ends it. It returns the result for the caller, who adds the key and its role. It stores nothing.
+// nextVersion rotates k to a new version. It returns the result for the caller, who adds the key
+// and its role. It stores nothing.
 func (kp *Keeper) nextVersion(
 	ctx context.Context, k *keyring.Key, r *role.Role, p keyring.Policy, o keyring.RotateOptions, cause keyring.Cause,
 ) (next *keyring.Key, made *Made, err error) {
 	made = &Made{}
 	var material keyring.Material
-	if pending, _ := k.Pending(); pending.HandedOut() && !o.EndOlder {
-		made.Token, _ = kp.Reveal(k, pending) // if it is damaged, the key rotates all the same
-		next, err = k.RotateToPending(cause, p, o)
-	} else if made.Token, material, err = kp.Mint(ctx, r, k); err == nil {
+	if made.Token, material, err = kp.Mint(ctx, r, k); err == nil {
 		next, err = k.Rotate(cause, p, material, o)
 	}
 	if err != nil {

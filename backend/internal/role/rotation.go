@@ -47,13 +47,13 @@ func (r *Role) PlannedRotation(k *keyring.Key, now time.Time) time.Time {
 // LastChance returns the latest time at which a key that rotates by itself has to do so,
 // whatever its schedule and its window say. Then the active version gets its whole overlap
 // before version_ttl ends it. It is zero if there is no active version, if that has no maximum
-// age, or if a version is pending, which takes the place in time.
+// age, or if a planned version is pending, which takes the place in time.
 //
 // It is never before the active version was active for a period, or for half of the time that
 // it had left, if that is shorter, as after a rollback.
 func (r *Role) LastChance(k *keyring.Key) time.Time {
 	active, ok := k.Active()
-	if _, waiting := k.Pending(); !ok || waiting || active.ExpireTime.IsZero() {
+	if _, waiting := k.Planned(); !ok || waiting || active.ExpireTime.IsZero() {
 		return time.Time{}
 	}
 	life := active.ExpireTime.Sub(active.ActivatedTime)
@@ -67,7 +67,7 @@ func (r *Role) LastChance(k *keyring.Key) time.Time {
 // zero in the same cases as LastChance.
 func FinalChance(k *keyring.Key) time.Time {
 	active, ok := k.Active()
-	if _, waiting := k.Pending(); !ok || waiting || active.ExpireTime.IsZero() {
+	if _, waiting := k.Planned(); !ok || waiting || active.ExpireTime.IsZero() {
 		return time.Time{}
 	}
 	return active.ExpireTime.Add(-min(keyring.ExpiryLead, active.ExpireTime.Sub(active.ActivatedTime)/2))

@@ -104,7 +104,7 @@ func TestACustomerReplacesAKeyInABrowser(t *testing.T) {
 	if verdict := write("verify", map[string]any{"api_key": second}); second == first || verdict["valid"] != true {
 		t.Errorf("the new key is answered %v", verdict["code"])
 	}
-	write("rotate/acme", nil) // as the next tick does
+	write("promote/acme", nil) // as the next tick does
 	b.TabTo("#mine", harness.KeyTab)
 	b.Type(harness.KeyEnter)
 	sees(`document.getElementById("until").textContent`, "There is a newer one: get it with the button.")

@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: MPL-2.0
+
+package backend
+
+import (
+	"net/http"
+	"testing"
+	"time"
+)
+
+// TestARotationNeverActivatesAnOfferedVersion checks that a new version is made, whoever rotates the key.
+func TestARotationNeverActivatesAnOfferedVersion(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		role   object
+		rotate func(m *mount)
+		codes  string
+	}{
+		"by hand":        {nil, func(m *mount) { m.rotate("acme", nil) }, "VALID VALID"},
+		"with a delay":   {nil, func(m *mount) { m.rotate("acme", object{fieldActivationDelay: "10m"}) }, "VALID VALID"},
+		"the role":       {nil, func(m *mount) { m.write("roles/r/rotate", nil); m.tick() }, "VALID VALID"},
+		"by schedule":    {object{fieldRotationPeriod: "24h"}, func(m *mount) { m.clock.Advance(24 * time.Hour); m.tick() }, "VALID VALID"},
+		"by version_ttl": {object{fieldRotationPeriod: "24h", "version_ttl": "25h"}, func(m *mount) { m.clock.Advance(24 * time.Hour); m.tick() }, "VALID VALID"},
+		"by revoke":      {nil, func(m *mount) { m.write("revoke/acme", object{fieldVersion: 1, "rotate": true}) }, "REVOKED VALID"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := newMount(t)
+			m.selfRole(c.role)
+			m.role(object{"max_accepted_versions": 2})
+			first := m.key("acme", nil)
+			offered := text(t, m.exchange(first)[fieldAPIKey])
+			c.rotate(m)
+			if active, _ := m.stored(m.keyID("acme")).Active(); active.Number != 3 || collected(&active) {
+				t.Fatalf("version %d is active, and its customer has it: %t", active.Number, collected(&active))
+			}
+			m.wantCodes(c.codes, first, offered)
+			m.tell()
+			m.pass(time.Hour)
+			m.wantCodes("RETIRED VALID", offered, text(t, m.read("static-creds/acme")[fieldAPIKey]))
+		})
+	}
+}
+
+func TestTheScheduleCountsFromTheFirstUse(t *testing.T) {
+	t.Parallel()
+	const period = 90 * wholeDay
+	m := newMount(t)
+	m.selfRole(object{fieldRotationPeriod: "90d"})
+	first := m.key("acme", nil)
+	planned := m.read("keys/acme")[fieldNextRotation]
+	m.clock.Advance(wholeDay)
+	offered := text(t, m.exchange(first)[fieldAPIKey])
+	if next := m.read("keys/acme")[fieldNextRotation]; next != planned {
+		t.Errorf("the exchange has moved the rotation from %v to %v", planned, next)
+	}
+	m.clock.Advance(80 * wholeDay)
+	m.wantCodes("VALID", offered)
+	m.tell()
+	m.pass(time.Minute)
+	shown := m.read("keys/acme")
+	if life := moment(t, shown[fieldNextRotation]).Sub(moment(t, shown[fieldLastRotation])); life < period {
+		t.Errorf("the new key is replaced %s after its first use", life)
+	}
+}
+
+// TestARefusedRotationIsTriedAgainDespiteAnOffer has an extension take the room of a rotation.
+func TestARefusedRotationIsTriedAgainDespiteAnOffer(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.selfRole(object{fieldRotationPeriod: "24h", "max_accepted_versions": 2})
+	m.key("acme", nil)
+	m.exchange(m.rotate("acme", object{fieldOverlapPeriod: 0}))
+	m.write("extend/acme", object{fieldOverlapPeriod: "25h"})
+	m.clock.Advance(wholeDay)
+	m.tick()
+	m.wantStates("acme", "retiring active pending")
+	m.pass(62 * time.Minute)
+	m.wantStates("acme", "retired retiring retiring active")
+}
+
+func TestALinkGivesTheOfferedVersionUnlessItIsDoubtful(t *testing.T) {
+	t.Parallel()
+	for address, want := range map[string]int{"203.0.113.9": 2, "192.0.2.7": 1} {
+		m := newMount(t)
+		m.selfRole(nil)
+		first := m.key("acme", nil)
+		for range 10 {
+			m.write("verify", object{fieldAPIKey: first, fieldSource: "gateway", fieldSourceIP: "203.0.113.7"})
+			m.flush()
+			m.clock.Advance(wholeDay)
+		}
+		code := m.write("handover/acme", nil)["code"]
+		if a := m.held(rotateSelfPattern, first, "10.0.0.1", address); a.status != http.StatusOK {
+			t.Fatalf("rotate-self answers %s", a)
+		}
+		if got := number(t, m.write(claimPattern, object{"code": code})[fieldVersion]); got != want {
+			t.Errorf("after an exchange from %s, a link gives version %d, want %d", address, got, want)
+		}
+		m.findings("acme")
+		older := m.stored(m.keyID("acme")).Clone() // as a plugin stored it that had only the finding
+		older.Versions[1].DoubtedTime = time.Time{}
+		if v, _ := older.ForHandover(); v.Number != want {
+			t.Errorf("after an exchange from %s with an older plugin, a link gives version %d, want %d", address, v.Number, want)
+		}
+	}
+}
