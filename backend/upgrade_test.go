@@ -60,6 +60,9 @@ var (
 	newKinds        = []string{"ended", "evidence", "incident", "incidentclosed", "incidentpart"}
 )
 
+// withoutClientNetworks are the releases that did not know the networks of clients.
+var withoutClientNetworks = []string{"v0-unreleased", "v0.1.0", "v0.2.0-433cc90"}
+
 // lacks reports whether a release has stored no entry of this kind.
 func lacks(release, kind string) bool {
 	return slices.Contains(withoutNewKinds, release) && slices.Contains(newKinds, kind)
@@ -170,6 +173,10 @@ func history(w *cutWorld) {
 	w.write("keys/off", object{fieldEnabled: false})
 	w.write("revoke/dormant", object{fieldAll: true, fieldForce: true})
 	w.rotate("brought", nil)
+	// Two clients have exchanged their keys, and one of them uses the new one.
+	w.write("roles/exchanging", object{"prefix": "tm_self", "self_rotation": true, "rotation_period": "2160h", "overlap_period": "24h"})
+	w.exchange(w.key("offered", object{fieldRole: "exchanging"}))
+	used(text(w.t, w.exchange(w.key("installed", object{fieldRole: "exchanging"}))[fieldAPIKey]))
 	w.remove("keys/gone")
 	w.remove("keys/gone-brought")
 	w.write("revoke/gone-leaked", object{fieldVersion: 1, fieldCompromised: true, fieldRotate: true})
@@ -504,7 +511,7 @@ func TestStateOfEveryRelease(t *testing.T) {
 					counted := number(t, want["done"]) > 0
 					want, now[path] = factsOf(t, want, counted), factsOf(t, now[path], counted)
 				}
-				if strings.HasPrefix(path, "usage/") && name != today {
+				if strings.HasPrefix(path, "usage/") && slices.Contains(withoutClientNetworks, name) {
 					withoutNetworks(t, now[path])
 				}
 				for field, value := range want {
