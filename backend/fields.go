@@ -35,13 +35,12 @@ const (
 	fieldOverlapEnds     = "overlap_ends"
 	fieldAcceptedUntil   = "accepted_until"
 	fieldExpireTime      = "expire_time"
-	fieldCreatedBy       = "created_by"
-	fieldCreatedByID     = "created_by_id"
 	fieldBatchInput      = "batch_input"
 	fieldBatchResults    = "batch_results"
 	fieldLastRotation    = "last_vault_rotation"
 	fieldNextRotation    = "next_vault_rotation"
 	fieldRotationPeriod  = "rotation_period"
+	fieldKnownSince      = "known_since"
 )
 
 type fields = map[string]*framework.FieldSchema

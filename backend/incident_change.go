@@ -69,7 +69,7 @@ func (b *Backend) changeIncident(ctx context.Context, c *call, i *incident.Incid
 	if err != nil {
 		return nil, err
 	}
-	return c.incidentAnswer(i), nil
+	return responseOf(c.incidentAnswer(i)), nil
 }
 
 // decideIncident begins the work of an incident that waited for a decision. A caller who got no

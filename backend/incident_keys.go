@@ -12,16 +12,17 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/incident"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 // affectedKeys returns what has become of the first keys of an incident that is not about a
 // whole role, most at the most. It reads these keys.
-func (c *call) affectedKeys(ctx context.Context, i *incident.Incident, most int) ([]any, error) {
+func (c *call) affectedKeys(ctx context.Context, i *incident.Incident, most int) ([]response.AffectedKey, error) {
 	targets, err := c.incidents.Targets(ctx, i)
 	if err != nil {
 		return nil, err
 	}
-	keys := []any{}
+	keys := []response.AffectedKey{}
 	for _, t := range targets[:min(most, len(targets))] {
 		k, err := c.store.Key(ctx, t.KeyID)
 		if errors.Is(err, store.ErrDamaged) {
@@ -29,41 +30,39 @@ func (c *call) affectedKeys(ctx context.Context, i *incident.Incident, most int)
 		} else if err != nil {
 			return nil, err
 		}
-		data := affectedKey(k, i, t, c.store.Now())
-		if data["accepted"] == true {
+		key := affectedKey(k, i, t, c.store.Now())
+		if key.Accepted {
 			r, err := c.store.Role(ctx, k.Role)
 			if err != nil {
 				return nil, err
 			}
 			if k.Disabled || r != nil && r.Disabled {
-				data["accepted"], data["disabled"] = false, true
+				key.Accepted, key.Disabled = false, true
 			}
 		}
-		keys = append(keys, data)
+		keys = append(keys, key)
 	}
 	return keys, nil
 }
 
 // affectedKey returns what has become of one key. k is nil if it was deleted: then its id may
 // be all that is known.
-func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now time.Time) map[string]any {
-	data := map[string]any{fieldKeyID: t.KeyID, "versions": append([]int{}, t.Versions...), "accepted": false, "deleted": k == nil || !k.Deleted.IsZero()}
+func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now time.Time) response.AffectedKey {
 	if k == nil {
-		return data
+		return response.AffectedKey{KeyID: t.KeyID, Versions: t.Versions, Deleted: true}
 	}
-	putIfSet(data, fieldName, k.Name)
-	putIfSet(data, fieldRole, k.Role)
+	key := response.AffectedKey{KeyID: t.KeyID, Name: k.Name, Role: k.Role, Deleted: !k.Deleted.IsZero()}
 	m, marked := k.MarkOf(i.Mark)
 	switch {
 	case m.Unread != "" && k.Latest() < m.Version: // Version is the number that the next one will have
-		data["no_successor"] = m.Unread
+		key.NoSuccessor = m.Unread
 	case m.Version > 0:
-		data["successor"] = m.Version
+		key.Successor = m.Version
 	}
 	if marked {
-		data["holder"] = incident.HolderOf(k, i.Mark)
+		key.Holder = incident.HolderOf(k, i.Mark)
 	}
-	affected, accepted, until, endedBy := []int{}, false, time.Time{}, map[string]bool{}
+	endedBy := map[string]bool{}
 	for n := range k.Versions {
 		v := &k.Versions[n]
 		affects := t.Names(v)
@@ -76,9 +75,9 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 		if !affects {
 			continue
 		}
-		affected = append(affected, v.Number)
+		key.Versions = append(key.Versions, v.Number)
 		if next, ok := k.Version(v.SupersededBy); m.Version == 0 && ok && hasLeaked(v, now) && !hasLeaked(&next, now) {
-			data["successor"] = next.Number // of an ordinary rotation, or of another incident
+			key.Successor = next.Number // of an ordinary rotation, or of another incident
 		}
 		by := ""
 		if v.StateAt(now) == keyring.StateCompromised && v.Incident != i.Mark {
@@ -86,18 +85,16 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 		}
 		endedBy[by] = true
 		if v.AcceptedAt(now) {
-			accepted = true
-			if v.AcceptedUntil.After(until) {
-				until = v.AcceptedUntil
+			key.Accepted = true
+			if v.AcceptedUntil.After(key.Until) {
+				key.Until = v.AcceptedUntil
 			}
 		}
 	}
-	data["versions"], data["accepted"] = affected, accepted
-	putTime(data, fieldAcceptedUntil, until)
 	if len(endedBy) > 0 && !endedBy[""] {
-		data["ended_by"] = slices.Min(slices.Collect(maps.Keys(endedBy)))
+		key.EndedBy = slices.Min(slices.Collect(maps.Keys(endedBy)))
 	}
-	return data
+	return key
 }
 
 // hasLeaked reports whether an incident has ended v, or ends it after an overlap.

@@ -15,6 +15,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 // lately is how recent a use must be for its source to count as still using the version.
@@ -38,30 +39,30 @@ func (b *Backend) previewIncident(
 		}
 	}
 	now := c.store.Now()
-	rows := []any{}
+	rows := []response.Affected{}
 	for _, t := range targets {
 		row, err := c.previewKey(ctx, i, mode, t, now)
 		if errors.Is(err, store.ErrDamaged) {
-			row, err = map[string]any{
-				fieldName: t.KeyID, fieldKeyID: t.KeyID, "versions": []int{}, "successor": false,
-				"in_use": "unknown", "why": "the stored entry of the key or of its role cannot be read, so that its versions could not be ended",
+			row, err = &response.Affected{
+				Name: t.KeyID, KeyID: t.KeyID, InUse: "unknown",
+				Why: "the stored entry of the key or of its role cannot be read, so that its versions could not be ended",
 			}, nil
 		}
 		if err != nil {
 			return nil, err
 		}
 		if row != nil {
-			rows = append(rows, row)
+			rows = append(rows, *row)
 		}
 	}
 	if mode == incident.Decide {
 		c.warn("mode=decide ends nothing: shown is what is affected")
 	}
-	return &logical.Response{Data: map[string]any{fieldMode: string(mode), "would": rows}}, nil
+	return responseOf(response.Incident{Mode: string(mode), Would: rows}), nil
 }
 
 // previewKey returns what an incident would do to one key, nil if that changes nothing.
-func (c *call) previewKey(ctx context.Context, i *incident.Incident, mode incident.Mode, t incident.Target, now time.Time) (map[string]any, error) {
+func (c *call) previewKey(ctx context.Context, i *incident.Incident, mode incident.Mode, t incident.Target, now time.Time) (*response.Affected, error) {
 	k, err := c.store.Key(ctx, t.KeyID)
 	if k == nil || err != nil {
 		return nil, err
@@ -71,17 +72,13 @@ func (c *call) previewKey(ctx context.Context, i *incident.Incident, mode incide
 		v, _ := k.Version(number)
 		return v.StateAt(k.Now(now)) == keyring.StateCompromised
 	})
-	row := map[string]any{fieldName: k.NameOrID(), fieldKeyID: k.ID, "versions": leaked, "successor": false}
+	row := &response.Affected{Name: k.NameOrID(), KeyID: k.ID, Versions: leaked}
 	if mode != incident.End && mode != incident.Decide {
-		can, why, err := c.keeper.CanReplace(ctx, k, leak, now)
-		if err != nil {
+		if row.Successor, row.NoSuccessor, err = c.keeper.CanReplace(ctx, k, leak, now); err != nil {
 			return nil, err
 		}
-		if row["successor"] = can; why != "" {
-			row["no_successor"] = why
-		}
 	}
-	if len(leaked) == 0 && row["successor"] == false && row["no_successor"] == nil {
+	if len(leaked) == 0 && !row.Successor && row.NoSuccessor == "" {
 		return nil, nil
 	}
 	return row, c.previewUse(ctx, k, leaked, now, row)
@@ -89,37 +86,35 @@ func (c *call) previewKey(ctx context.Context, i *incident.Incident, mode incide
 
 // previewUse adds to row who would be refused: the sources that use the versions, as far as
 // that is known.
-func (c *call) previewUse(ctx context.Context, k *keyring.Key, leaked []int, now time.Time, row map[string]any) error {
+func (c *call) previewUse(ctx context.Context, k *keyring.Key, leaked []int, now time.Time, row *response.Affected) error {
 	r, err := c.keeper.RoleOf(ctx, k)
 	if err != nil {
 		return err
 	}
 	use, err := c.uses.Read(ctx, k.ID, now)
 	if err != nil {
-		row["in_use"], row["why"] = "unknown", "the stored use of the key cannot be read"
+		row.InUse, row.Why = "unknown", "the stored use of the key cannot be read"
 		return nil
 	}
-	var last time.Time
 	sources := map[string]bool{}
 	for _, number := range leaked {
 		for name, s := range use[number].Sources {
-			if s.LastUsed.After(last) {
-				last = s.LastUsed
+			if s.LastUsed.After(row.Used) {
+				row.Used = s.LastUsed
 			}
 			if s.Count > 0 && now.Sub(s.LastUsed) < lately {
 				sources[name] = true
 			}
 		}
 	}
-	putTime(row, "last_used_time", last)
 	if len(sources) > 0 {
 		names := slices.Sorted(maps.Values(usage.DisplayNames(sources)))
-		row["in_use"], row["sources"] = "yes", names[:min(len(names), maxNamed)]
+		row.InUse, row.Sources = "yes", names[:min(len(names), maxNamed)]
 		return nil
 	}
-	row["in_use"] = "no"
+	row.InUse = "no"
 	if slices.ContainsFunc(leaked, func(number int) bool { return !c.uses.Drained(ctx, k, number, r.DrainQuietPeriod, k.Now(now)).Drained }) {
-		row["in_use"], row["why"] = "unknown", "no use in the last 24 hours is known"
+		row.InUse, row.Why = "unknown", "no use in the last 24 hours is known"
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ package backend
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 func (b *Backend) readKey(ctx context.Context, c *call) (*logical.Response, error) {
@@ -23,30 +25,31 @@ func (b *Backend) readKey(ctx context.Context, c *call) (*logical.Response, erro
 		return nil, err
 	}
 	now := k.Now(c.store.Now())
-	data := map[string]any{
-		fieldKeyID: k.ID, fieldName: k.Name, fieldRole: k.Role, fieldEnabled: !k.Disabled, fieldEnded: keyHasEnded(k, r, now), "imported": k.Imported,
-		fieldScopes: scopesOf(k, r), fieldBoundCIDRs: append([]string{}, k.BoundCIDRs...),
-		fieldMetadata: metadata(k.CustomMetadata), "versions": c.versionsAnswer(ctx, k, now),
+	key := response.KeyDetail{
+		Key: keySummary(k, r, now), Ended: keyHasEnded(k, r, now), BoundCIDRs: k.BoundCIDRs, Blocked: k.Blocked,
+		ImportCreated: k.ImportCreatedTime, Versions: c.versionsAnswer(ctx, k, now),
 	}
-	putTime(data, "created_time", k.MadeTime())
-	if by, id := k.Creator(); by != "" {
-		data[fieldCreatedBy], data[fieldCreatedByID] = by, id
-	}
-	putTime(data, fieldExpireTime, k.ExpireTime)
-	putTime(data, fieldImportCreated, k.ImportCreatedTime)
-	if active, ok := k.Active(); ok && active.AcceptedAt(now) {
-		data["current_version"] = active.Number
-		putTime(data, fieldLastRotation, active.ActivatedTime)
-	}
+	_, key.CreatedByID = k.Creator()
 	if pending, ok := k.Pending(); ok {
-		data["pending_version"] = pending.Number
+		key.Pending = pending.Number
 	}
-	putIfSet(data, "rotation_blocked", k.Blocked)
-	putTime(data, fieldNextRotation, r.PlannedRotation(k, now))
 	if !k.Disabled { // a disabled key shows that itself
 		c.warnClosed(k, r.Policy())
 	}
-	return &logical.Response{Data: data}, nil
+	return responseOf(key), nil
+}
+
+// keySummary returns what both keys/:name and inventory say of a key.
+func keySummary(k *keyring.Key, r *role.Role, now time.Time) response.Key {
+	key := response.Key{
+		Name: k.Name, KeyID: k.ID, Role: k.Role, Enabled: !k.Disabled, Imported: k.Imported, Scopes: scopesOf(k, r), Metadata: k.CustomMetadata,
+		Created: k.MadeTime(), Expires: k.ExpireTime, Rotates: r.PlannedRotation(k, now),
+	}
+	key.CreatedBy, _ = k.Creator()
+	if active, ok := k.Active(); ok && active.AcceptedAt(now) {
+		key.Current, key.Rotated = active.Number, active.ActivatedTime
+	}
+	return key
 }
 
 // scopesOf returns the scopes of a key, or those of its role if it has none of its own.
@@ -58,8 +61,8 @@ func scopesOf(k *keyring.Key, r *role.Role) []string {
 	return append([]string{}, scopes...)
 }
 
-func (c *call) versionsAnswer(ctx context.Context, k *keyring.Key, now time.Time) []any {
-	versions := []any{}
+func (c *call) versionsAnswer(ctx context.Context, k *keyring.Key, now time.Time) []response.Version {
+	var versions []response.Version
 	use, err := c.uses.Read(ctx, k.ID, now)
 	if err != nil {
 		c.logger.Warn("the stored counts of uses of a key could not be read; the answer has only those since the plugin started", "key_id", k.ID, "error", err)
@@ -68,23 +71,15 @@ func (c *call) versionsAnswer(ctx context.Context, k *keyring.Key, now time.Time
 	}
 	for _, v := range slices.Backward(k.Versions) {
 		used := use[v.Number]
-		data := map[string]any{
-			fieldVersion: v.Number, fieldState: v.StateAt(now).String(), "use_count": used.Count, "fingerprint": v.Digest.Fingerprint(),
+		one := response.Version{
+			Number: v.Number, State: v.StateAt(now).String(), Fingerprint: v.Digest.Fingerprint(), SupersededBy: v.SupersededBy, Reason: v.Reason,
+			Created: v.CreatedTime, Activated: v.ActivatedTime, OverlapEnds: v.OverlapEnds, Until: v.AcceptedUntil, Expires: v.ExpireTime,
+			Ended: v.EndedAt(now), Restorable: v.RestorableEnd(now), Used: used.LastUsed, Uses: int64(min(used.Count, math.MaxInt64)),
 		}
-		putTime(data, "created_time", v.CreatedTime)
 		if v.State == keyring.StatePending {
-			putTime(data, "promote_time", v.PromoteTime())
+			one.Promotes = v.PromoteTime()
 		}
-		putTime(data, "activated_time", v.ActivatedTime)
-		putTime(data, fieldOverlapEnds, v.OverlapEnds)
-		putTime(data, fieldAcceptedUntil, v.AcceptedUntil)
-		putTime(data, fieldExpireTime, v.ExpireTime)
-		putTime(data, "ended_time", v.EndedAt(now))
-		putTime(data, "restorable_until", v.RestorableEnd(now))
-		putTime(data, "last_used_time", used.LastUsed)
-		putIfSet(data, "superseded_by", v.SupersededBy)
-		putIfSet(data, fieldReason, v.Reason)
-		versions = append(versions, data)
+		versions = append(versions, one)
 	}
 	return versions
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/evidence"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 const (
@@ -31,13 +32,8 @@ func (b *Backend) pathEvidence() []*framework.Path {
 			fieldLimit: inQuery(byDefault(intField("Maximum number of versions in the response, from 1 to 1000."), maxItems)),
 		},
 		Operations: map[logical.Operation]framework.OperationHandler{
-			logical.ReadOperation: b.forwarded(b.readEvidence, "Read which versions have ended, with time, user and reason.", "read", answers("The versions.", fields{
-				"versions": always(itemsField("The versions that have ended, the earliest end first. Each has key_id, name, role, version, " +
-					"imported, created_time, created_by, created_by_id, superseded_by, ended_time, ended_by, ended_by_id, state, reason, detail " +
-					"and last_accepted_hour.")),
-				fieldNext:        textField("Pass this as after to get the next page. Absent on the last page."),
-				"complete_since": always(timeField("Start of complete evidence. Versions that ended earlier may be missing.")),
-			})),
+			logical.ReadOperation: b.forwarded(b.readEvidence, "Read which versions have ended, with time, user and reason.", "read",
+				answers("The versions.", fieldsOf[response.EndedPage]())),
 		},
 		HelpSynopsis: "Read which versions have ended, with time, user and reason.",
 		HelpDescription: `Returns each version that has ended, including those of deleted keys, for the evidence_retention of
@@ -73,15 +69,14 @@ func (b *Backend) readEvidence(ctx context.Context, c *call) (*logical.Response,
 	if found.Damaged > 0 {
 		c.warn(fmt.Sprintf("%d stored parts of the evidence cannot be read, and what they say is missing: see the log", found.Damaged))
 	}
-	ended := make([]any, len(found.Lines))
+	page := response.EndedPage{Complete: found.Since.Add(time.Second - 1)} // rounded up, because before it some may be missing
 	for i := range found.Lines {
-		ended[i] = evidenceAnswer(&found.Lines[i])
+		page.Versions = append(page.Versions, evidenceAnswer(&found.Lines[i]))
 	}
-	data := map[string]any{"versions": ended, "complete_since": stamp(found.Since.Add(time.Second - 1))} // rounded up, because before it some may be missing
 	if found.More {
-		data[fieldNext] = found.Lines[len(found.Lines)-1].Position()
+		page.Next = found.Lines[len(found.Lines)-1].Position()
 	}
-	return &logical.Response{Data: data}, nil
+	return responseOf(page), nil
 }
 
 // time returns a field with a time, zero if it is absent or empty.
@@ -97,17 +92,10 @@ func (c *call) time(field string) (time.Time, error) {
 	return t, nil
 }
 
-func evidenceAnswer(l *evidence.Line) map[string]any {
-	data := map[string]any{fieldKeyID: l.KeyID, fieldRole: l.Role, fieldVersion: l.Version, "imported": l.Imported, fieldState: l.State}
-	putTime(data, "created_time", l.CreatedTime)
-	putTime(data, "ended_time", l.EndedTime)
-	putTime(data, "last_accepted_hour", l.LastAccepted)
-	putIfSet(data, "superseded_by", l.SupersededBy)
-	for field, text := range map[string]string{
-		fieldName: l.Name, fieldCreatedBy: l.CreatedBy, fieldCreatedByID: l.CreatedByID,
-		"ended_by": l.EndedBy, "ended_by_id": l.EndedByID, fieldReason: l.Reason, "detail": l.Detail,
-	} {
-		putIfSet(data, field, text)
+func evidenceAnswer(l *evidence.Line) response.Ended {
+	return response.Ended{
+		KeyID: l.KeyID, Name: l.Name, Role: l.Role, Version: l.Version, Imported: l.Imported, State: l.State, SupersededBy: l.SupersededBy,
+		Created: l.CreatedTime, CreatedBy: l.CreatedBy, CreatedByID: l.CreatedByID, LastAccepted: l.LastAccepted,
+		Ended: l.EndedTime, By: l.EndedBy, ByID: l.EndedByID, Reason: l.Reason, Detail: l.Detail,
 	}
-	return data
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 const historyPattern = "history/(?P<name>.+)"
@@ -18,11 +20,7 @@ func (b *Backend) pathHistory() []*framework.Path {
 		DisplayAttrs: display("key-history"),
 		Fields:       nameFields(),
 		Operations: map[logical.Operation]framework.OperationHandler{
-			logical.ReadOperation: b.local(b.readHistory, "Read the changes of a key.", "read", answers("The history.", fields{
-				fieldKeyID: always(textField("Id of the key.")),
-				"transitions": always(itemsField("The last 100 changes, newest first. Each has time, type, version, actor (a display name), " +
-					"entity_id or, if the token has no entity, accessor, and reason and detail.")),
-			})),
+			logical.ReadOperation: b.local(b.readHistory, "Read the changes of a key.", "read", answers("The history.", fieldsOf[response.History]())),
 		},
 		HelpSynopsis: "Read the changes of a key.",
 		HelpDescription: `Returns the last 100 changes of a key, including automatic ones, which Vault's audit log
@@ -35,14 +33,11 @@ func (b *Backend) readHistory(ctx context.Context, c *call) (*logical.Response, 
 	if err != nil {
 		return nil, err
 	}
-	transitions := []any{}
+	history := response.History{KeyID: k.ID}
 	for _, e := range slices.Backward(k.History) {
-		entry := map[string]any{"time": stamp(e.Time), "type": string(e.Type), "actor": e.Actor}
-		putIfSet(entry, fieldVersion, e.Version)
-		for field, text := range map[string]string{"entity_id": e.EntityID, "accessor": e.Accessor, fieldReason: e.Reason, "detail": e.Detail} {
-			putIfSet(entry, field, text)
-		}
-		transitions = append(transitions, entry)
+		history.Transitions = append(history.Transitions, response.Transition{
+			Time: e.Time, Type: string(e.Type), Version: e.Version, Actor: e.Actor, EntityID: e.EntityID, Accessor: e.Accessor, Reason: e.Reason, Detail: e.Detail,
+		})
 	}
-	return &logical.Response{Data: map[string]any{fieldKeyID: k.ID, "transitions": transitions}}, nil
+	return responseOf(history), nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage/page"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
@@ -25,31 +26,8 @@ import (
 const (
 	identifyPattern = "identify"
 
-	fieldSHA256      = "sha256"
-	fieldRefusals    = "refusals"
-	fieldRoleEnabled = "role_enabled"
-	fieldStanding    = "standing"
+	fieldSHA256 = "sha256"
 )
-
-func identityFields() fields {
-	answer := verdictFields()
-	answer[fieldKeyID].Description = "Id of the key. Absent if there is no such key."
-	answer[fieldVersion].Description = "Number of the version to which code applies: that of the API key, or the active one."
-	return join(answer, fields{
-		fieldEnabled:      boolField("Whether the key itself is enabled. See also role_enabled."),
-		fieldRoleEnabled:  boolField("Whether the role is enabled. Otherwise, all its keys are refused."),
-		"imported":        boolField("Whether the first version was imported from another system."),
-		"created_time":    timeField("When the key was created, here or in the other system."),
-		"current_version": intField("Number of the active version. Absent if there is none."),
-		fieldBoundCIDRs:   listField("IP addresses and ranges from which the key is accepted. The limits of its role also apply."),
-		fieldRefusals: &framework.FieldSchema{Type: framework.TypeMap, Description: "Number of refusals, by code. Each value has count and " +
-			"last_refused_time. If it was refused within the last day, it also has standing: whether the client still needs help. Then version, " +
-			"source, source_ip, scopes and refused_by say more, and so do unsure (other clients are accepted from the same source, so that this " +
-			"one may have changed since), help, extend_period, incident, decided_by, decided_time and reason."},
-		"claim_webhook": textField("Name of a failing or disabled webhook that has not delivered the claim code for the new version."),
-		fieldKnownSince: timeField("Start of the plugin. Earlier refusals may be missing."),
-	}, helpFields(), decisionFields())
-}
 
 func (b *Backend) pathIdentify() []*framework.Path {
 	return []*framework.Path{{
@@ -64,7 +42,8 @@ func (b *Backend) pathIdentify() []*framework.Path {
 			fieldScopes:   listField("Scopes that the refused request needed."),
 		},
 		Operations: map[logical.Operation]framework.OperationHandler{
-			logical.UpdateOperation: b.forwarded(b.identify, "Identify a key, and find out why it is refused.", "identify", answers("The key.", identityFields())),
+			logical.UpdateOperation: b.forwarded(b.identify, "Identify a key, and find out why it is refused.", "identify",
+				answers("The key.", join(verdictFields(), fieldsOf[response.Identity]()))),
 		},
 		HelpSynopsis: "Identify a key, and find out why it is refused.",
 		HelpDescription: `For operators and support. Says whose key it is, whether "verify" would accept it now,
@@ -102,34 +81,32 @@ func (b *Backend) identify(ctx context.Context, c *call) (*logical.Response, err
 			return nil, err
 		}
 	}
-	data := keyIdentity(k, found.code, now)
+	id, verified := keyIdentity(k, now), refused(found.code, nil)
 	if found.code == "" {
 		query.Digest = found.digest
 		verdict := k.Verify(now, s.Role.Limits(), query)
 		if s.Role.Disabled {
 			c.warn(fmt.Sprintf("role %q is disabled: all its keys are refused until enabled=true at roles/%s", k.Role, k.Role))
 		}
-		maps.Copy(data, answerOf(k, verdict, now).data())
+		verified = answerOf(k, verdict, now)
 		if verdict.Code == record.CodeForbiddenSource && !query.SourceIP.IsValid() {
 			c.warn("the key is bound to addresses: give the source_ip of a request to learn how it is answered")
 		} else if verdict.Code != record.CodeValid && k.Deleted.IsZero() {
 			lacks := missingScopes(verdict.Scopes, query.Scopes)
 			one := s.Judge(refusals.Refusal{Code: verdict.Code, Version: verdict.Version, SourceIP: query.SourceIP, Scopes: lacks, Last: now})
-			putVerdict(data, &one)
+			id.Remedy, id.Decision = remedyOf(one.Help, one.Period, one.Mark), decisionOf(&one)
 		}
 	} else {
 		c.warn("the api_key has the id of this key and none of its secrets: it is mistyped, cut off, made up, or of a version that is forgotten")
 	}
-	data[fieldRefusals] = map[string]any{} // the use of a deleted key is not counted
-	if k.Deleted.IsZero() {
-		data[fieldRoleEnabled], data[fieldRefusals], data[fieldKnownSince] = !s.Role.Disabled, c.refusalsByCode(s), stamp(c.refusals.Since(now))
+	if k.Deleted.IsZero() { // the use of a deleted key is not counted
+		id.RoleEnabled, id.Refusals, id.Since = new(!s.Role.Disabled), c.refusalsByCode(s), c.refusals.Since(now)
 	}
 	if active, ok := k.Active(); ok && !collected(&active) {
-		putIfSet(data, "claim_webhook", c.hooks.Undelivered(k.ID))
+		id.ClaimWebhook = c.hooks.Undelivered(k.ID)
 	}
-	if data[fieldHelp] == nil {
-		data[fieldHelp] = string(refusals.NoHelp)
-	}
+	data := response.Data(id)
+	maps.Copy(data, verified.data())
 	return &logical.Response{Data: data}, nil
 }
 
@@ -275,31 +252,27 @@ func unknownWarning(code record.Code) string {
 }
 
 // keyIdentity returns the part of the answer that does not depend on the version.
-func keyIdentity(k *keyring.Key, code record.Code, now time.Time) map[string]any {
-	data := map[string]any{
-		"valid": false, "code": string(code), fieldKeyID: k.ID, fieldRole: k.Role, fieldEnabled: !k.Disabled, "imported": k.Imported,
-		fieldBoundCIDRs: append([]string{}, k.BoundCIDRs...), fieldMetadata: metadata(k.CustomMetadata),
+func keyIdentity(k *keyring.Key, now time.Time) response.Identity {
+	id := response.Identity{
+		KeyID: k.ID, Name: k.Name, Role: k.Role, Enabled: !k.Disabled, Imported: k.Imported, Created: k.MadeTime(),
+		BoundCIDRs: k.BoundCIDRs, Metadata: k.CustomMetadata, Remedy: response.Remedy{Help: string(refusals.NoHelp)},
 	}
-	putIfSet(data, fieldName, k.Name)
-	putTime(data, "created_time", k.MadeTime())
 	if active, ok := k.Active(); ok && active.AcceptedAt(k.Now(now)) {
-		data["current_version"] = active.Number
+		id.Current = active.Number
 	}
-	return data
+	return id
 }
 
 // refusalsByCode returns by code how often a key was refused, and when last. For the last day it also
 // says whether a client needs help: the one that was refused last of those that do.
-func (c *call) refusalsByCode(s *refusals.Subject) map[string]any {
+func (c *call) refusalsByCode(s *refusals.Subject) map[string]response.Refusal {
 	counted := usage.Refusals(s.Use)
 	if n, last := c.sightings.detector.WrongSecrets(s.Key.ID); n > 0 {
 		counted[record.CodeNotFound] = usage.RefusalCount{Count: n, Last: last}
 	}
-	all := map[string]any{}
+	all := map[string]response.Refusal{}
 	for code, r := range counted {
-		one := map[string]any{"count": r.Count}
-		putTime(one, "last_refused_time", r.Last)
-		all[string(code)] = one
+		all[string(code)] = response.Refusal{Count: r.Count, Last: r.Last}
 	}
 	judged := c.judged(s)
 	for _, standing := range []bool{false, true} {
@@ -312,7 +285,7 @@ func (c *call) refusalsByCode(s *refusals.Subject) map[string]any {
 				continue
 			}
 			one := refusalAnswer(&v)
-			one["count"], one[fieldStanding] = counted[code].Count, standing
+			one.Count, one.Standing = counted[code].Count, new(standing)
 			all[string(code)] = one
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/incident"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 const (
@@ -54,53 +55,8 @@ func incidentFields() fields {
 	}
 }
 
-func incidentAnswerFields() fields {
-	return fields{
-		fieldID:            textField("Id of the incident."),
-		fieldState:         textField("decide (waits for your decision), working, paused, waiting (for the rest of the checklist), completed or closed."),
-		fieldMode:          textField("replace, end, rotate, or decide if the decision is open."),
-		fieldReason:        textField("What has happened."),
-		fieldReference:     textField("Your own reference."),
-		fieldRole:          textField("The role whose keys are affected."),
-		fieldKeys:          intField("Number of affected keys, unless a role is affected."),
-		"unknown_tokens":   intField("Number of tokens that are not API keys of this mount."),
-		"done":             intField("Number of keys whose affected versions have ended, or will end after the overlap with mode=rotate."),
-		"versions":         intField("Number of affected versions, including those that had ended before."),
-		"successors":       intField("Number of affected keys with a new version because of the incident."),
-		"failed":           intField("Number of keys that could not be changed, or have no new version because their clients could not read it."),
-		"failures":         itemsField("The first 20 failed keys, each with key (name or id) and error."),
-		"percent":          intField("Progress in percent."),
-		fieldOverlapPeriod: intField("With mode=rotate: overlap of the affected versions in seconds."),
-		fieldOverlapScopes: listField("With mode=rotate: scopes that the affected versions keep."),
-		fieldQuietPeriod:   intField("The quiet_period in seconds."),
-		"checklist": itemsField("Conditions for the completion of the incident. Each item has item, state (passed, waiting or waived), time and " +
-			"evidence."),
-		"timeline":         itemsField("The first and last 50 events, each with time and text, and actor if a user caused it."),
-		"timeline_dropped": intField("Number of events that are missing in the middle of the timeline."),
-		"as_of":            timeField("The time of the data in checklist, successors and failed. Absent until they are known."),
-		"opened_time":      timeField("When the incident was opened."),
-		"opened_by":        textField("Display name of the token with which the incident was opened."),
-		"started_time":     timeField("When the work began. Later versions are not affected."),
-		"finished_time":    timeField("When the work on all keys was done."),
-		"completed_time":   timeField("When the whole checklist had passed."),
-		"closed_time":      timeField("When the incident was closed."),
-		"close_reason":     textField("The reason for closing the incident."),
-		fieldSource:        textField("The source in the report at report-leak."),
-		fieldURL:           textField("The URL in the report, which is not verified."),
-		"reports":          intField("How often the leak was reported at report-leak."),
-		fieldAffected: itemsField("With affected in the request: the affected keys. Each has name, key_id, role, versions (the affected ones), " +
-			"successor (the version that takes over), no_successor (why there is none yet, and what to do), accepted (whether an affected version " +
-			"still is), accepted_until, disabled (whether they are refused only because the key or its role is disabled), deleted, and holder once " +
-			"the work has come to the key: the state of its client, as none (needs no new key), waiting, told (according to a note), fetched or " +
-			"adopted. If another incident has ended all these versions, ended_by is its id."),
-		"would": itemsField("With dry_run: the planned changes. Each has name, key_id, versions (those that would end), successor (whether a new " +
-			"version would be created), no_successor (why not, if the key would need one, and what to do), in_use (yes, no or unknown), " +
-			"last_used_time, sources, and why, if in_use is unknown."),
-	}
-}
-
 func (b *Backend) pathIncidents() []*framework.Path {
-	answer := answers("The incident.", incidentAnswerFields())
+	answer := answers("The incident.", fieldsOf[response.Incident]())
 	return []*framework.Path{
 		{
 			Pattern:      incidentsPattern,
@@ -164,9 +120,7 @@ func (b *Backend) listIncidents(ctx context.Context, c *call) (*logical.Response
 	info := map[string]any{}
 	for _, id := range ids {
 		if i := open[id]; i != nil {
-			one := map[string]any{fieldState: string(i.State()), fieldMode: string(i.Mode), fieldReason: i.Reason}
-			putTime(one, "opened_time", i.Opened)
-			info[id] = one
+			info[id] = response.Data(response.IncidentInfo{State: string(i.State()), Mode: string(i.Mode), Reason: i.Reason, Opened: i.Opened})
 		}
 	}
 	return logical.ListResponseWithInfo(ids, info), nil
@@ -185,16 +139,16 @@ func (b *Backend) readIncident(ctx context.Context, c *call) (*logical.Response,
 	if err != nil {
 		return nil, err
 	}
-	resp := c.incidentAnswer(i)
+	shown := c.incidentAnswer(i)
 	if n := c.number(fieldAffected); n != 0 {
 		if n < 0 || n > maxItems {
 			return nil, badInput("affected must be from 0 to %d", maxItems)
 		}
-		if resp.Data[fieldAffected], err = c.affectedKeys(ctx, i, n); err != nil {
+		if shown.Affected, err = c.affectedKeys(ctx, i, n); err != nil {
 			return nil, err
 		}
 	}
-	return resp, nil
+	return responseOf(shown), nil
 }
 
 func (b *Backend) deleteIncident(ctx context.Context, c *call) (*logical.Response, error) {
@@ -261,49 +215,30 @@ func (b *Backend) workedOn(ctx context.Context, c *call, i *incident.Incident) (
 	if i.State() == incident.Working && c.writable {
 		c.incidents.Start(i.ID)
 	}
-	return c.incidentAnswer(i), nil
+	return responseOf(c.incidentAnswer(i)), nil
 }
 
 // incidentAnswer returns the answer that describes an incident. It reads no key.
-func (c *call) incidentAnswer(i *incident.Incident) *logical.Response {
-	checklist, timeline, failures := []any{}, []any{}, []any{}
+func (c *call) incidentAnswer(i *incident.Incident) *response.Incident {
+	shown := &response.Incident{
+		ID: i.ID, State: string(i.State()), Mode: string(i.Mode), Reason: i.Reason, Reference: i.Reference, Role: i.Role, Keys: i.Keys, Unknown: i.UnknownTokens,
+		Done: i.Work.Done, Versions: i.Work.Versions, Successors: i.Counts.Made, Failed: i.Failed(), Percent: i.Percent(), QuietPeriod: seconds(i.QuietPeriod),
+		AsOf: i.AsOf, Opened: i.Opened, OpenedBy: i.Actor, Started: i.Started, Finished: i.Finished, Completed: i.Completed, Closed: i.Closed,
+		CloseReason: i.CloseNote, Source: i.Source, URL: i.URL, Reports: i.Reports, Dropped: i.Timeline.Dropped,
+	}
 	for _, check := range c.incidents.Check(i) {
-		item := map[string]any{"item": string(check.Item), fieldState: check.State, "evidence": check.Evidence}
-		putTime(item, "time", check.Time)
-		checklist = append(checklist, item)
+		shown.Checklist = append(shown.Checklist, response.Check{Item: string(check.Item), State: check.State, Time: check.Time, Evidence: check.Evidence})
 	}
 	for _, line := range i.Timeline.Lines {
-		one := map[string]any{"time": stamp(line.Time), "text": line.Text}
-		putIfSet(one, "actor", line.Actor)
-		timeline = append(timeline, one)
+		shown.Timeline = append(shown.Timeline, response.Line{Time: line.Time, Actor: line.Actor, Text: line.Text})
 	}
 	for _, f := range i.Work.Failures {
-		failures = append(failures, map[string]any{"key": f.Key, "error": f.Error})
-	}
-	data := map[string]any{
-		fieldID: i.ID, fieldState: string(i.State()), fieldMode: string(i.Mode), fieldQuietPeriod: seconds(i.QuietPeriod), "percent": i.Percent(),
-		"done": i.Work.Done, "versions": i.Work.Versions, "successors": i.Counts.Made, "failed": i.Failed(), "failures": failures,
-		"checklist": checklist, "timeline": timeline,
-	}
-	for field, text := range map[string]string{
-		fieldReason: i.Reason, fieldReference: i.Reference, fieldRole: i.Role,
-		"opened_by": i.Actor, "close_reason": i.CloseNote, fieldSource: i.Source, fieldURL: i.URL,
-	} {
-		putIfSet(data, field, text)
-	}
-	for field, n := range map[string]int{fieldKeys: i.Keys, "unknown_tokens": i.UnknownTokens, "timeline_dropped": i.Timeline.Dropped, "reports": i.Reports} {
-		putIfSet(data, field, n)
+		shown.Failures = append(shown.Failures, response.Failure{Key: f.Key, Error: f.Error})
 	}
 	if i.Mode == incident.Rotate {
-		data[fieldOverlapPeriod], data[fieldOverlapScopes] = seconds(i.Overlap), append([]string{}, i.OverlapScopes...)
+		shown.Overlap, shown.OverlapScopes = new(seconds(i.Overlap)), i.OverlapScopes
 	}
-	putTime(data, "as_of", i.AsOf)
-	putTime(data, "opened_time", i.Opened)
-	putTime(data, "started_time", i.Started)
-	putTime(data, "finished_time", i.Finished)
-	putTime(data, "completed_time", i.Completed)
-	putTime(data, "closed_time", i.Closed)
-	return &logical.Response{Data: data}
+	return shown
 }
 
 // maxLineBytes bounds a line of text for people.

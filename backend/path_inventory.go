@@ -18,6 +18,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/rollover"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 const (
@@ -46,14 +47,8 @@ func (b *Backend) pathInventory() []*framework.Path {
 			fieldLimit: inQuery(byDefault(intField("Maximum number of keys in the response, from 1 to 1000."), maxItems)),
 		},
 		Operations: map[logical.Operation]framework.OperationHandler{
-			logical.ReadOperation: b.forwarded(b.readInventory, "Read all named keys with their state and age, page by page.", "read", answers("The keys.", fields{
-				"keys": always(itemsField("The keys of this page, sorted by name. Each has name, key_id, role, state, enabled, imported, " +
-					"created_time, created_by, expire_time, current_version, accepted_versions, last_vault_rotation, next_vault_rotation, scopes, custom_metadata, " +
-					"and collected: whether its client has the current version, because that was imported, given to the client, or used. " +
-					"Imported keys also have current_imported: whether the current version is still the imported one. With use, it also has " +
-					"last_used_time and health.")),
-				fieldNext: textField("Pass this as after to get the next page. Absent on the last page. Other pages can be short or empty."),
-			})),
+			logical.ReadOperation: b.forwarded(b.readInventory, "Read all named keys with their state and age, page by page.", "read",
+				answers("The keys.", fieldsOf[response.Inventory]())),
 		},
 		HelpSynopsis:    "Read all named keys with their state and age, page by page.",
 		HelpDescription: `Each page is sorted by name, but the pages as a whole are not. Leased keys are omitted.`,
@@ -74,10 +69,10 @@ func (b *Backend) readInventory(ctx context.Context, c *call) (*logical.Response
 	if inv.damaged > 0 {
 		c.warn(fmt.Sprintf("what is stored of %d keys, or of their roles, cannot be read: see those whose state is damaged", inv.damaged))
 	}
-	slices.SortFunc(inv.rows, func(a, b inventoryRow) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.id, b.id)) })
+	slices.SortFunc(inv.rows, func(a, b inventoryRow) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.KeyID, b.KeyID)) })
 	shown := make([]any, len(inv.rows))
-	for i, row := range inv.rows {
-		shown[i] = row.data
+	for i := range inv.rows {
+		shown[i] = inv.rows[i].data()
 	}
 	data := map[string]any{"keys": shown}
 	if inv.more {
@@ -102,10 +97,22 @@ type inventory struct {
 }
 
 type inventoryRow struct {
-	name, id string
+	response.Key
 	// key is nil if it is damaged.
-	key  *keyring.Key
-	data map[string]any
+	key *keyring.Key
+}
+
+// data returns the row as it is sent. That of a damaged key claims nothing about it.
+func (row *inventoryRow) data() map[string]any {
+	if row.key != nil {
+		return response.Data(&row.Key)
+	}
+	data := map[string]any{fieldKeyID: row.KeyID, fieldRole: row.Role, fieldState: stateDamaged}
+	putIfSet(data, fieldName, row.Name)
+	if row.Unread {
+		data["use_unread"] = true
+	}
+	return data
 }
 
 // newInventory checks the request and returns an inventory without rows.
@@ -198,7 +205,6 @@ func (inv *inventory) add(ctx context.Context, roleName, id string, m member) er
 	if err != nil {
 		return err
 	}
-	data := inv.row(m.key, r)
 	inv.bytes += len(m.key.Name) + len(m.key.CreatedBy) + rowBytes
 	for _, scope := range scopesOf(m.key, r) {
 		inv.bytes += len(scope)
@@ -206,7 +212,7 @@ func (inv *inventory) add(ctx context.Context, roleName, id string, m member) er
 	for name, value := range m.key.CustomMetadata {
 		inv.bytes += len(name) + len(value)
 	}
-	inv.rows = append(inv.rows, inventoryRow{name: m.key.Name, id: id, key: m.key, data: data})
+	inv.rows = append(inv.rows, inventoryRow{inv.row(m.key, r), m.key})
 	return nil
 }
 
@@ -214,35 +220,23 @@ func (inv *inventory) add(ctx context.Context, roleName, id string, m member) er
 func (inv *inventory) addDamaged(roleName, id, name string) {
 	inv.damaged++
 	inv.logger.Error("the stored entry of a key, or of its role, cannot be read; the inventory lists the key as damaged", "key_id", id, "role", roleName)
-	data := map[string]any{fieldKeyID: id, fieldRole: roleName, fieldState: stateDamaged}
-	putIfSet(data, fieldName, name)
-	inv.rows = append(inv.rows, inventoryRow{name: name, id: id, data: data})
+	inv.rows = append(inv.rows, inventoryRow{Key: response.Key{Name: name, KeyID: id, Role: roleName}})
 }
 
 // rowBytes is about how many bytes a row takes beside its texts.
 const rowBytes = 500
 
-func (inv *inventory) row(k *keyring.Key, r *role.Role) map[string]any {
+func (inv *inventory) row(k *keyring.Key, r *role.Role) response.Key {
 	now := k.Now(inv.now)
-	data := map[string]any{
-		fieldName: k.Name, fieldKeyID: k.ID, fieldRole: k.Role, fieldState: keyState(k, r, now), fieldEnabled: !k.Disabled, "imported": k.Imported,
-		"accepted_versions": append([]int{}, k.Accepted(now)...), fieldScopes: scopesOf(k, r), fieldMetadata: metadata(k.CustomMetadata),
-	}
-	putTime(data, "created_time", k.MadeTime())
-	if by, _ := k.Creator(); by != "" {
-		data[fieldCreatedBy] = by
-	}
-	putTime(data, fieldExpireTime, k.ExpireTime)
-	if active, ok := k.Active(); ok && active.AcceptedAt(now) {
-		data["current_version"] = active.Number
-		putTime(data, fieldLastRotation, active.ActivatedTime)
-		data["collected"] = collected(&active)
+	row := keySummary(k, r, now)
+	row.State, row.Accepted = keyState(k, r, now), append([]int{}, k.Accepted(now)...)
+	if current, ok := k.Version(row.Current); ok {
+		row.Collected = collected(&current)
 		if k.Imported {
-			data["current_imported"] = active.Imported
+			row.CurrentImported = &current.Imported
 		}
 	}
-	putTime(data, fieldNextRotation, r.PlannedRotation(k, now))
-	return data
+	return row
 }
 
 // collected reports whether the client of a key has this version. Whoever imported a key has it.
@@ -267,30 +261,29 @@ func keyState(k *keyring.Key, r *role.Role, now time.Time) string {
 // addUse adds to each row when the key was last used, and the health of its rollover.
 func (inv *inventory) addUse(ctx context.Context) {
 	var ids []string
-	rows := map[string]inventoryRow{}
-	for _, row := range inv.rows {
+	rows := map[string]*inventoryRow{}
+	for i := range inv.rows {
+		row := &inv.rows[i]
 		if row.key == nil {
-			row.data["use_unread"] = true
+			row.Unread = true
 			continue
 		}
-		ids, rows[row.id] = append(ids, row.id), row
+		ids, rows[row.KeyID] = append(ids, row.KeyID), row
 	}
 	unread, fault := 0, error(nil)
 	inv.uses.ReadEach(ctx, ids, inv.now, func(id string, use map[int]usage.Version, err error) {
 		row := rows[id]
 		if err != nil {
 			unread, fault = unread+1, err
-			row.data["use_unread"] = true
+			row.Unread = true
 		}
-		var last time.Time
 		for _, v := range use {
-			if v.LastUsed.After(last) {
-				last = v.LastUsed
+			if v.LastUsed.After(row.Used) {
+				row.Used = v.LastUsed
 			}
 		}
-		putTime(row.data, "last_used_time", last)
 		if all := rollover.Judge(row.key, inv.watch.Known(id, use), inv.now); len(all) > 0 {
-			row.data["health"] = string(all[0].Report.Status)
+			row.Health = string(all[0].Report.Status)
 		}
 	})
 	if unread > 0 {

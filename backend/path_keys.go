@@ -15,6 +15,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 const (
@@ -35,37 +36,6 @@ func keyInputFields() fields {
 		fieldExpireTime: textField("End of the whole key: an RFC 3339 time or, for a new key, a duration such as 30d. After it, the key is refused " +
 			"with the code EXPIRED, and not rotated. A later time makes the key valid again; null or an empty string removes the end."),
 	})
-}
-
-func versionAnswerSchema() *framework.FieldSchema {
-	return always(itemsField("The versions, newest first. Each has version, state, created_time, activated_time, superseded_by, overlap_ends, " +
-		"accepted_until, expire_time, ended_time, reason, last_used_time, use_count and fingerprint."))
-}
-
-func keyAnswerFields() fields {
-	return fields{
-		fieldKeyID:   always(textField("Id of the key. It is not secret, and never changes.")),
-		fieldName:    always(textField("Name of the key.")),
-		fieldRole:    always(textField("Role of the key.")),
-		fieldEnabled: always(boolField("Whether the key itself is enabled. If its role is disabled, the response has a warning.")),
-		fieldEnded: always(boolField("Whether all versions were revoked or have reached their version_ttl, so that the key is refused until it is " +
-			"rotated.")),
-		"imported":         always(boolField("Whether the first version was imported from another system.")),
-		fieldScopes:        always(listField("Scopes of the key, or of its role.")),
-		fieldBoundCIDRs:    always(listField("IP addresses and ranges from which the key is accepted. The limits of its role also apply.")),
-		fieldMetadata:      always(pairsField("Your own names and values.")),
-		fieldExpireTime:    timeField("End of the whole key. Absent if none is set."),
-		fieldImportCreated: timeField("When the key was created in the other system. Absent if unknown."),
-		"current_version":  intField("Number of the active version. Absent if there is none."),
-		"pending_version":  intField("Number of the pending version. Absent if there is none."),
-		"created_time":     always(timeField("When the key was created, here or in the other system.")),
-		fieldCreatedBy:     textField("Display name of the token that created or imported the key. Absent if unknown."),
-		fieldCreatedByID:   textField("Entity of this token, or its accessor if it has none."),
-		fieldLastRotation:  timeField("When the active version became active."),
-		fieldNextRotation:  timeField("Next automatic rotation. Absent if none is planned."),
-		"rotation_blocked": textField("Why an automatic rotation was postponed. Absent if none was."),
-		"versions":         versionAnswerSchema(),
-	}
 }
 
 func (b *Backend) pathKeys() []*framework.Path {
@@ -91,7 +61,7 @@ func (b *Backend) pathKeys() []*framework.Path {
 				logical.UpdateOperation: b.forwarded(b.updateKey, "Change a key; absent fields keep their value.",
 					"write", orEmpty(answers("The new key, if it was created.", newKeyFields()), "Changed.")),
 				logical.PatchOperation:  b.forwarded(b.patchKey, "Change a key; null sets a field to its default.", "patch", empty("Changed.")),
-				logical.ReadOperation:   b.local(b.readKey, "Read a key and its versions, without any secret.", "read", answers("The key.", keyAnswerFields())),
+				logical.ReadOperation:   b.local(b.readKey, "Read a key and its versions, without any secret.", "read", answers("The key.", fieldsOf[response.KeyDetail]())),
 				logical.DeleteOperation: b.forwarded(b.deleteKey, "Delete a key. All its versions end.", "delete", empty("Deleted.")),
 			},
 			HelpSynopsis: "Create, read, change and delete keys.",

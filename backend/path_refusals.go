@@ -14,6 +14,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/refusals"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 const refusalsPattern = "refusals"
@@ -26,14 +27,8 @@ func (b *Backend) pathRefusals() []*framework.Path {
 			fieldLimit: inQuery(byDefault(intField("Maximum number of keys in the response, from 1 to 1000."), defaultRefusals)),
 		},
 		Operations: map[logical.Operation]framework.OperationHandler{
-			logical.ReadOperation: b.forwarded(b.readRefusals, "Read which clients are refused, and why.", "read", answers("The clients.", fields{
-				"keys": always(itemsField("The refused keys, the latest refusal first. Each has name, key_id, role, custom_metadata, code, " +
-					"version, count, last_refused_time, source, source_ip, scopes and refused_by. help says what helps the client, and " +
-					"extend_period, incident, decided_by, decided_time and reason say more, as at identify. unsure is true if other clients are " +
-					"accepted from the same source: then this one may have changed to its new version since.")),
-				"more":          always(intField("Number of other keys that were refused in the last day.")),
-				fieldKnownSince: always(timeField("Start of complete data. Earlier refusals may be missing.")),
-			})),
+			logical.ReadOperation: b.forwarded(b.readRefusals, "Read which clients are refused, and why.", "read",
+				answers("The clients.", fieldsOf[response.Refused]())),
 		},
 		HelpSynopsis: "Read which clients are refused, and why.",
 		HelpDescription: `Lists named keys that were refused in the last day, by Vault or a verifier, and would be
@@ -42,11 +37,8 @@ then.`,
 	}}
 }
 
-const (
-	fieldKnownSince = "known_since"
-	// defaultRefusals is how many keys are answered if the request does not say.
-	defaultRefusals = 100
-)
+// defaultRefusals is how many keys are answered if the request does not say.
+const defaultRefusals = 100
 
 func (b *Backend) readRefusals(ctx context.Context, c *call) (*logical.Response, error) {
 	limit := c.number(fieldLimit)
@@ -78,7 +70,7 @@ func (b *Backend) readRefusals(ctx context.Context, c *call) (*logical.Response,
 		subjects[id] = &refusals.Subject{Key: k, Role: r, Suspects: named.of(k, now), Now: now}
 	}
 	c.uses.ReadEach(ctx, slices.Collect(maps.Keys(subjects)), now, func(id string, use map[int]usage.Version, _ error) { subjects[id].Use = use })
-	keys := []any{}
+	var keys []response.RefusedKey
 	for i, id := range ids {
 		if len(keys) == limit {
 			more += len(ids) - i
@@ -90,10 +82,10 @@ func (b *Backend) readRefusals(ctx context.Context, c *call) (*logical.Response,
 		}
 		all := c.judged(s)
 		if i := slices.IndexFunc(all, func(v refusals.Verdict) bool { return v.Standing }); i >= 0 {
-			one, k := refusalAnswer(&all[i]), s.Key
-			one["code"], one[fieldName], one[fieldKeyID], one[fieldRole], one[fieldMetadata] = string(all[i].Reason), k.Name, k.ID, k.Role, metadata(k.CustomMetadata)
-			keys = append(keys, one)
+			keys = append(keys, response.RefusedKey{
+				Name: s.Key.Name, KeyID: id, Role: s.Key.Role, Code: string(all[i].Reason), Metadata: s.Key.CustomMetadata, Refusal: refusalAnswer(&all[i]),
+			})
 		}
 	}
-	return &logical.Response{Data: map[string]any{"keys": keys, "more": more, fieldKnownSince: stamp(c.refusals.Since(now))}}, nil
+	return responseOf(response.Refused{Keys: keys, More: more, Since: c.refusals.Since(now)}), nil
 }

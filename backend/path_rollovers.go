@@ -20,6 +20,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/rollover"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 const (
@@ -33,32 +34,6 @@ const (
 	sortByEnd    = "deadline"
 	sortByHealth = "health"
 )
-
-func rolloverFields() fields {
-	return join(helpFields(), fields{
-		fieldKeyID: always(textField("Id of the key.")),
-		"from": always(intField("Number of the old version. If there are several, this and the other fields are about the one with the worst " +
-			"health.")),
-		"to": always(intField("Number of the new version.")),
-		"traffic_moved": always(&framework.FieldSchema{Type: framework.TypeFloat, Description: "Share of the new version in the uses of the last " +
-			"half hour, from 0 to 1."}),
-		"sources": always(itemsField("Where the key is used. Each item has source and, for the old and the new version, the uses in the last half " +
-			"hour and the last use.")),
-		"instances":        always(itemsField("Confirmations of the client's instances, each with instance, version and time.")),
-		"laggards":         always(itemsField("Sources and instances that still use the old version.")),
-		"left_at_deadline": always(listField("Sources that will probably still use the old version at the deadline.")),
-		"deadline":         timeField("End of the old version. Absent if none is set."),
-		fieldOverlapEnds:   timeField("End of the overlap as announced to clients. Absent if there is none."),
-		"health":           always(textField("on_track, stalled, at_risk or failed.")),
-		"evidence":         always(listField("The reasons for health, as sentences.")),
-		"versions": always(itemsField("Old versions that are still accepted, or that were refused since their end and can be restored, newest " +
-			"first. Each has from, health, deadline and laggards, extend_period if it can be extended, and incident if it has leaked.")),
-		"clients": always(textField("safe, late (some clients will probably still use an old version at its end), missing (an old version has " +
-			"ended, and some of its clients were not seen since) or refused.")),
-		"help_version":  intField("Number of the old version that clients and help refer to. Absent if clients is safe."),
-		"help_deadline": timeField("End of that version."),
-	})
-}
 
 func (b *Backend) pathRollovers() []*framework.Path {
 	return []*framework.Path{
@@ -89,7 +64,7 @@ while a version is pending, or an old version is accepted or can be restored.`,
 			Fields:       nameFields(),
 			Operations: map[logical.Operation]framework.OperationHandler{
 				logical.ReadOperation: b.forwarded(b.readRollover, "Read the progress of a rollover, and which clients still use the old version.",
-					"read", answers("The rollover.", rolloverFields())),
+					"read", answers("The rollover.", fieldsOf[response.Rollover]())),
 			},
 			HelpSynopsis: "Read the progress of a rollover, and which clients still use the old version.",
 			HelpDescription: `Shows which clients still use the old version of a key, and whether all of them will
@@ -132,7 +107,7 @@ func (b *Backend) listRollovers(ctx context.Context, c *call) (*logical.Response
 	info, ids := map[string]any{}, map[string]*underWay{}
 	for _, name := range names[:min(len(names), maxItems)] {
 		u := byName[name]
-		info[name], ids[u.key.ID] = u.info(), u
+		info[name], ids[u.key.ID] = response.Data(u.info()), u
 	}
 	if c.flag(fieldUse) {
 		now := c.store.Now()
@@ -144,7 +119,8 @@ func (b *Backend) listRollovers(ctx context.Context, c *call) (*logical.Response
 			}
 			u.Judgement = all[0]
 			one := u.info()
-			one["traffic_moved"], info[u.key.Name] = u.Report.Moved, one
+			one.Moved = &u.Report.Moved
+			info[u.key.Name] = response.Data(one)
 		})
 	}
 	resp := logical.ListResponseWithInfo(names, info)
@@ -186,10 +162,8 @@ type underWay struct {
 	ends time.Time
 }
 
-func (u *underWay) info() map[string]any {
-	data := map[string]any{"from": u.From, "health": string(u.Report.Status)}
-	putTime(data, "deadline", u.Deadline)
-	return data
+func (u *underWay) info() response.RolloverInfo {
+	return response.RolloverInfo{From: u.From, Health: string(u.Report.Status), Deadline: u.Deadline}
 }
 
 // compare orders keys by health if order says so, then by their ends, those without one last, and
@@ -238,20 +212,16 @@ func (b *Backend) readRollover(ctx context.Context, c *call) (*logical.Response,
 		return nil, err
 	}
 	all := rollover.Judge(k, c.watch.Known(k.ID, use), now)
-	data := rolloverAnswer(k.ID, all)
 	named, err := c.suspects(ctx)
 	if err != nil {
 		return nil, err
 	}
 	s := &refusals.Subject{Key: k, Role: r, Use: use, Suspects: named.of(k, now), Now: now}
 	needs := c.leftBehind(s, all)
-	data["versions"], data["clients"] = judgementsAnswer(s, all), needs.clients
-	putHelp(data, needs.help, needs.period, needs.mark)
-	if needs.version > 0 {
-		data["help_version"] = needs.version
-		putTime(data, "help_deadline", needs.deadline)
-	}
-	return &logical.Response{Data: data}, nil
+	progress := rolloverAnswer(k.ID, all)
+	progress.Versions, progress.Clients, progress.Remedy = judgementsAnswer(s, all), needs.clients, remedyOf(needs.help, needs.period, needs.mark)
+	progress.HelpVersion, progress.HelpDeadline = needs.version, needs.deadline
+	return responseOf(progress), nil
 }
 
 // The ways in which clients can be while their key is being replaced, from good to bad.
@@ -315,60 +285,45 @@ func (c *call) leftBehind(s *refusals.Subject, all []rollover.Judgement) needs {
 
 // rolloverAnswer describes the rollovers of a key: in full the worst one, which is the first in
 // all, and in short each that needs attention.
-func rolloverAnswer(keyID string, all []rollover.Judgement) map[string]any {
+func rolloverAnswer(keyID string, all []rollover.Judgement) response.Rollover {
 	r, report := all[0].Rollover, all[0].Report
-	sources, instances := []any{}, []any{}
+	progress := response.Rollover{
+		KeyID: keyID, From: r.From, To: r.To, Moved: report.Moved, Health: string(report.Status), Evidence: report.Evidence,
+		Deadline: r.Deadline, OverlapEnds: r.Planned, Laggards: laggardsAnswer(report.Laggards), Left: report.Left,
+	}
 	for _, s := range r.Sources {
-		data := map[string]any{fieldSource: s.Name, "old_recent": s.Old.Recently, "new_recent": s.New.Recently, "old_refused": s.Old.Refused}
-		putTime(data, "old_last_used_time", s.Old.LastUsed)
-		putTime(data, "new_last_used_time", s.New.LastUsed)
-		sources = append(sources, data)
+		progress.Sources = append(progress.Sources, response.RolloverSource{
+			Source: s.Name, OldRecent: s.Old.Recently, NewRecent: s.New.Recently, OldRefused: s.Old.Refused, OldUsed: s.Old.LastUsed, NewUsed: s.New.LastUsed,
+		})
 	}
 	for _, i := range r.Instances {
-		instances = append(instances, map[string]any{fieldInstance: i.Name, fieldVersion: i.Version, "time": stamp(i.Time)})
+		progress.Instances = append(progress.Instances, response.Instance{Name: i.Name, Version: i.Version, Time: i.Time})
 	}
-	data := map[string]any{
-		fieldKeyID: keyID, "from": r.From, "to": r.To, "traffic_moved": report.Moved,
-		"sources": sources, "instances": instances, "laggards": laggardsAnswer(report.Laggards),
-		"left_at_deadline": append([]string{}, report.Left...), "health": string(report.Status), "evidence": report.Evidence,
-	}
-	putTime(data, "deadline", r.Deadline)
-	putTime(data, fieldOverlapEnds, r.Planned)
-	return data
+	return progress
 }
 
-func judgementsAnswer(s *refusals.Subject, all []rollover.Judgement) []any {
-	versions := []any{}
+func judgementsAnswer(s *refusals.Subject, all []rollover.Judgement) (versions []response.Leaving) {
 	for _, l := range slices.SortedFunc(slices.Values(all), func(a, b rollover.Judgement) int { return b.From - a.From }) {
 		if !l.Concerns() {
 			continue
 		}
-		data := map[string]any{"from": l.From, "health": string(l.Report.Status), "laggards": laggardsAnswer(l.Report.Laggards)}
-		putTime(data, "deadline", l.Deadline)
-		if period := s.Extension(l.From); period > 0 {
-			data[fieldExtendPeriod] = seconds(period)
-		}
 		v, _ := s.Key.Version(l.From)
-		if mark, _ := s.Suspects.Leaked(&v); mark != "" {
-			data[fieldIncident] = incident.IDOf(mark)
-		}
-		versions = append(versions, data)
+		mark, _ := s.Suspects.Leaked(&v)
+		versions = append(versions, response.Leaving{
+			From: l.From, Health: string(l.Report.Status), Deadline: l.Deadline, Laggards: laggardsAnswer(l.Report.Laggards),
+			Period: seconds(s.Extension(l.From)), Incident: incident.IDOf(mark),
+		})
 	}
 	return versions
 }
 
-func laggardsAnswer(all []rollover.Laggard) []any {
-	laggards := []any{}
+func laggardsAnswer(all []rollover.Laggard) (laggards []response.Laggard) {
 	for _, l := range all {
-		data := map[string]any{}
-		if l.Source != "" {
-			data[fieldSource] = l.Source
-			data["recent"], data[fieldNetworks] = l.Recently, clientsOf(l.Networks)
-		} else {
-			data[fieldInstance] = l.Instance
+		one := response.Laggard{Source: l.Source, Instance: l.Instance, Used: l.LastUsed, Recent: l.Recently}
+		for _, n := range l.Networks {
+			one.Networks = append(one.Networks, response.ClientNetwork{Network: n.Network.String(), First: n.First, Used: n.Last})
 		}
-		putTime(data, "last_used_time", l.LastUsed)
-		laggards = append(laggards, data)
+		laggards = append(laggards, one)
 	}
 	return laggards
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/verifiers"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 const (
@@ -47,31 +48,8 @@ processes use the same name, their ids have a suffix after ~.`,
 			DisplayAttrs: display("verifier"),
 			Fields:       fields{fieldID: textField("Id of the verifier, from LIST verifiers.")},
 			Operations: map[logical.Operation]framework.OperationHandler{
-				logical.ReadOperation: b.forwarded(b.readVerifier, "Read which changes a verifier has received.", "read", answers("The verifier.", fields{
-					fieldID:       always(textField("Id of the verifier: its name, and a permanent suffix after ~.")),
-					fieldVerifier: always(textField("Name of the verifier.")),
-					"caller":      always(textField("Entity of the verifier's token, or a constant id of the token if it has none.")),
-					"live":        always(boolField("Whether the verifier has polled within the last minute.")),
-					"last_seen_time": always(timeField("Last request of the verifier. If heard_since_start is false, it can have been up to 17 " +
-						"minutes later.")),
-					"heard_since_start": always(boolField("Whether the verifier has polled since the plugin started. Otherwise, epoch, seq, " +
-						"behind, skew, accepted, unknown_keys and sources are unknown.")),
-					"accepts_until":    always(timeField("Until when the verifier accepts cached keys if Vault does not respond.")),
-					fieldBoot:          always(textField("The boot of the verifier. Empty if it sends none.")),
-					fieldEpoch:         always(textField("The epoch of the last change that the verifier has received. Empty after its start.")),
-					fieldSeq:           always(int64Field("Number of the last change that the verifier has received, within epoch.")),
-					"behind":           always(int64Field("Number of changes that the verifier has not received yet, or -1 if unknown.")),
-					"reported_through": timeField("Until when the verifier has reported all uses. Absent before its first report."),
-					fieldSkew: always(&framework.FieldSchema{Type: framework.TypeFloat, Description: "Seconds by which the verifier's clock is " +
-						"ahead of Vault's."}),
-					fieldAccepted: always(int64Field("Number of accepted requests since its start. Reported only by verifiers that have refused " +
-						"unknown keys.")),
-					fieldUnknown: always(int64Field("Number of requests since its start that were refused because their API key is not from this " +
-						"mount. If it has accepted none, it may be configured for the wrong mount.")),
-					"last_unknown_time": timeField("Last request with an unknown key, within about a second. Absent if there was none since the " +
-						"plugin started."),
-					"sources": always(listField("Up to 32 sources of accepted uses that the verifier has reported since the plugin started.")),
-				})),
+				logical.ReadOperation: b.forwarded(b.readVerifier, "Read which changes a verifier has received.", "read",
+					answers("The verifier.", fieldsOf[response.Verifier]())),
 			},
 			HelpSynopsis: "Read which changes a verifier has received.",
 			HelpDescription: `Shows the last request of the verifier, the changes that it has received, its reports of
@@ -122,15 +100,11 @@ func (b *Backend) readVerifier(_ context.Context, c *call) (*logical.Response, e
 	if heard && poll.Synced.Epoch == now.Epoch && poll.Synced.Seq <= now.Seq {
 		behind = int64(now.Seq - poll.Synced.Seq) //nolint:gosec // both are numbers of changes, which fit
 	}
-	data := map[string]any{
-		fieldID: id, fieldVerifier: v.Name, "caller": verifiers.DisplayCaller(v.Caller), "live": poll.Live,
-		"last_seen_time": stamp(v.LastSeen), "heard_since_start": heard, "accepts_until": stamp(v.AcceptsUntil()),
-		fieldBoot: v.Boot, fieldEpoch: poll.Synced.Epoch, fieldSeq: poll.Synced.Seq, "behind": behind, fieldSkew: poll.Skew.Seconds(),
-		fieldAccepted: poll.Accepted, fieldUnknown: poll.Unknown, "sources": c.verifiers.Sources(v.Start),
-	}
-	putTime(data, "last_unknown_time", poll.LastUnknown)
-	putTime(data, "reported_through", v.ReportedThrough)
-	return &logical.Response{Data: data}, nil
+	return responseOf(response.Verifier{
+		ID: id, Name: v.Name, Caller: verifiers.DisplayCaller(v.Caller), Boot: v.Boot, Live: poll.Live, Seen: v.LastSeen, Heard: heard,
+		Epoch: poll.Synced.Epoch, Seq: poll.Synced.Seq, Behind: behind, Skew: poll.Skew.Seconds(), Until: v.AcceptsUntil(), Reported: v.ReportedThrough,
+		Accepted: &poll.Accepted, Unknown: &poll.Unknown, LastUnknown: poll.LastUnknown, Sources: c.verifiers.Sources(v.Start),
+	}), nil
 }
 
 // findVerifier returns the verifier with this id. If several processes of one caller have it, that

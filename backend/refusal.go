@@ -11,82 +11,46 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/refusals"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
-// Fields that say why a client is refused, and what helps.
-const (
-	fieldHelp         = "help"
-	fieldExtendPeriod = "extend_period"
-	fieldDecidedBy    = "decided_by"
-	fieldIncident     = "incident"
-)
-
-// helpFields are the fields about what helps a client. Answers about refusals also have those of
-// the decision that has refused it.
-func helpFields() fields {
-	return fields{
-		fieldHelp: textField("What helps the client: none, enable (the key or its role), prolong (a later expire_time), allow (more addresses or " +
-			"scopes), extend (the old version), handover (of the current version), rotate, or investigate (a third party may use a leaked version, " +
-			"or its incident waits for a decision)."),
-		fieldExtendPeriod: durationField("With help=extend: the overlap_period for extend."),
-		fieldIncident:     textField("Id of the incident that names the version as leaked. Absent if there is none."),
-	}
-}
-
-func decisionFields() fields {
-	return fields{
-		fieldDecidedBy: textField("Display name of the user whose request caused the refusal. Absent if there was none, or if unknown."),
-		"decided_time": timeField("When that was."),
-		fieldReason:    textField("The reason in that request."),
-
-		"role_decided_by":   textField("The same for the role, if the key and its role both refuse the client."),
-		"role_decided_time": timeField("When that was."),
-		"role_reason":       textField("The reason in that request."),
-	}
-}
-
-// putHelp adds helpFields to data.
-func putHelp(data map[string]any, help refusals.Help, period time.Duration, mark string) {
-	data[fieldHelp] = string(help)
+// remedyOf returns what helps a client. mark is that of the incident that names its version.
+func remedyOf(help refusals.Help, period time.Duration, mark string) response.Remedy {
+	remedy := response.Remedy{Help: string(help), Incident: incident.IDOf(mark)}
 	if help == refusals.Extend {
-		data[fieldExtendPeriod] = seconds(period)
+		remedy.Period = seconds(period)
 	}
-	putIfSet(data, fieldIncident, incident.IDOf(mark))
+	return remedy
 }
 
-// putVerdict adds helpFields and decisionFields to data.
-func putVerdict(data map[string]any, v *refusals.Verdict) {
-	putHelp(data, v.Help, v.Period, v.Mark)
-	putDecision(data, "", v.Decision)
-	putDecision(data, "role_", v.OfRole)
-}
-
-func putDecision(data map[string]any, prefix string, d *refusals.Decision) {
-	if d == nil {
-		return
+// decisionOf returns who has done what refuses a client.
+func decisionOf(v *refusals.Verdict) (d response.Decision) {
+	if by := v.Decision; by != nil {
+		d.By, d.Time, d.Reason = by.Actor, by.Time, by.Reason
 	}
-	data[prefix+fieldDecidedBy] = d.Actor
-	putTime(data, prefix+"decided_time", d.Time)
-	putIfSet(data, prefix+fieldReason, d.Reason)
+	if by := v.OfRole; by != nil {
+		d.RoleBy, d.RoleTime, d.RoleReason = by.Actor, by.Time, by.Reason
+	}
+	return d
 }
 
 // refusalAnswer returns the answer about a refusal, without its code.
-func refusalAnswer(v *refusals.Verdict) map[string]any {
-	data := map[string]any{"count": v.Count, "refused_by": append([]string{}, v.By...), "unsure": v.Unsure}
-	putTime(data, "last_refused_time", v.Last)
-	putIfSet(data, fieldVersion, v.Version)
+func refusalAnswer(v *refusals.Verdict) response.Refusal {
+	one := response.Refusal{
+		Count: v.Count, Last: v.Last, Unsure: v.Unsure, Version: v.Version, By: append([]string{}, v.By...),
+		Remedy: remedyOf(v.Help, v.Period, v.Mark), Decision: decisionOf(v),
+	}
 	if v.Source != "" {
-		data[fieldSource] = shownSource(v.Source)
+		one.Source = shownSource(v.Source)
 	}
 	if v.SourceIP.IsValid() {
-		data[fieldSourceIP] = v.SourceIP.String()
+		one.SourceIP = v.SourceIP.String()
 	}
 	if len(v.Scopes) > 0 {
-		data[fieldScopes] = v.Scopes
+		one.Scopes = v.Scopes
 	}
-	putVerdict(data, v)
-	return data
+	return one
 }
 
 // noteRefused remembers a refusal of k, so that somebody can help the client. It ignores leased

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 )
 
@@ -85,10 +86,7 @@ func (c *Client) InventoryPage(ctx context.Context, role string, use bool, after
 	if after != "" {
 		query.Set("after", after)
 	}
-	var page struct {
-		Keys []Key  `json:"keys"`
-		Next string `json:"next"`
-	}
+	var page response.Inventory
 	err = c.api.Read(ctx, "inventory", query, &page)
 	return page.Keys, page.Next, err
 }

@@ -7,23 +7,13 @@ import (
 	"net/url"
 	"strconv"
 	"time"
-)
 
-// Transition is something that happened to a key.
-type Transition struct {
-	Time    time.Time `json:"time"`
-	Type    string    `json:"type"`
-	Version int       `json:"version"`
-	Actor   string    `json:"actor"`
-	Reason  string    `json:"reason"`
-	Detail  string    `json:"detail"`
-}
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
+)
 
 // History returns what happened to a key, the newest first.
 func (c *Client) History(ctx context.Context, name string) ([]Transition, error) {
-	var answer struct {
-		Transitions []Transition `json:"transitions"`
-	}
+	var answer response.History
 	err := c.api.Read(ctx, "history/"+name, nil, &answer)
 	return answer.Transitions, err
 }

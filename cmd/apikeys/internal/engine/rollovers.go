@@ -21,12 +21,6 @@ type RolloverList struct {
 	Health map[string]int          `json:"health"`
 }
 
-// RolloverInfo is what a list says of a rollover.
-type RolloverInfo struct {
-	Deadline time.Time `json:"deadline,omitzero"`
-	Health   string    `json:"health"`
-}
-
 // Rollovers lists the keys with a rollover under way, sorted by deadline or health.
 func (c *Client) Rollovers(ctx context.Context, order string) (*RolloverList, error) {
 	l := &RolloverList{Sorted: true}
@@ -71,19 +65,6 @@ func (c *Client) RolloversOf(ctx context.Context, names []string, done func(int)
 		return nil
 	})
 	return all, err
-}
-
-// NextEnd returns when the next old version ends, or the zero time if no end is to come.
-func (r *Rollover) NextEnd(now time.Time) (next time.Time) {
-	if r.Deadline.After(now) {
-		next = r.Deadline
-	}
-	for i := range r.Versions {
-		if end := r.Versions[i].Deadline; end.After(now) && (next.IsZero() || end.Before(next)) {
-			next = end
-		}
-	}
-	return next
 }
 
 // CompareEnds puts the first end first, and last what has no end to come, which is the zero time.
