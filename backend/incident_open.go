@@ -124,7 +124,7 @@ func (b *Backend) readAffected(ctx context.Context, c *call, i *incident.Inciden
 	case fieldRole:
 		return c.affectedRole(ctx, i)
 	case fieldKeys:
-		targets, text, err := c.targetsNamed(ctx, i, linesOf(c.list(fieldKeys)))
+		targets, text, err := c.targetsNamed(ctx, i, c.keyNames())
 		return &affected{targets: targets, text: text}, err
 	case fieldTokens:
 		found, err := b.targetsOf(ctx, c, linesOf(c.list(fieldTokens)), maxItems)
@@ -178,6 +178,15 @@ func (c *call) affectedRole(ctx context.Context, i *incident.Incident) (*affecte
 	return &affected{text: fmt.Sprintf("the role %q", name)}, nil
 }
 
+// keyNames returns the names in the field keys, without what people paste around them.
+func (c *call) keyNames() []string {
+	names := linesOf(c.list(fieldKeys))
+	for i, name := range names {
+		names[i] = token.Unwrap(name)
+	}
+	return names
+}
+
 // targetsNamed returns the keys with these names, and a text that lists them.
 func (c *call) targetsNamed(ctx context.Context, i *incident.Incident, names []string) ([]incident.Target, string, error) {
 	if len(names) == 0 || len(names) > maxItems {
@@ -185,7 +194,7 @@ func (c *call) targetsNamed(ctx context.Context, i *incident.Incident, names []s
 	}
 	var targets []incident.Target
 	for at, name := range names {
-		k, err := c.store.KeyByName(ctx, token.Unwrap(name))
+		k, err := c.store.KeyByName(ctx, name)
 		if id, damaged := store.DamagedKey(err); damaged {
 			c.warn(fmt.Sprintf(unreadKey, fieldKeys, at))
 			targets = append(targets, incident.Target{KeyID: id})

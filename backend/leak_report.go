@@ -20,11 +20,10 @@ const actorReport = "leak report"
 // responses are the modes of incidents by the leak_response of a role.
 var responses = map[string]incident.Mode{"rotate": incident.Replace, "revoke": incident.End, "alert": incident.Decide}
 
-// takeReport opens incidents for the versions in a report that need one. A version needs none
-// if it has ended as compromised, or if an earlier report has opened one for it: then the
-// report is counted there, once. If some tokens could not be looked up, it deals with the
-// others and returns errTooManyMisses. If the key of some cannot be read, it does the same, and
-// returns that error.
+// takeReport opens incidents for the versions in a report that need one, see unanswered. If an earlier
+// report has opened one that does the same, the report is counted there, once. If some tokens could
+// not be looked up, it deals with the others and returns errTooManyMisses. If the key of some cannot
+// be read, it does the same, and returns that error.
 func (b *Backend) takeReport(ctx context.Context, c *call, lines []string) error {
 	found, err := b.targetsOf(ctx, c, lines, maxLeaked)
 	if err != nil {
@@ -58,18 +57,17 @@ func (b *Backend) dealWithReported(ctx context.Context, c *call, found *foundTar
 		if k == nil || !k.Deleted.IsZero() {
 			continue
 		}
-		t.Versions = slices.DeleteFunc(slices.Clone(t.Versions), func(number int) bool {
-			v, _ := k.Version(number)
-			if ended := v.EndsCompromised || v.State == keyring.StateCompromised; !ended {
-				return false
-			}
-			again[v.Incident] = true
-			return true
-		})
+		mode, err := c.responseTo(ctx, k, found.imported[k.ID])
+		if err != nil {
+			return err
+		}
+		if t.Versions, err = c.unanswered(ctx, k, t.Versions, mode, again); err != nil {
+			return err
+		}
 		if len(t.Versions) == 0 {
 			continue
 		}
-		known, err := c.incidents.Reported(ctx, t)
+		known, err := c.incidents.Reported(ctx, t, mode)
 		if err == nil && known != nil { // a failure may have kept the first report from being worked on
 			err = c.incidents.Work(ctx, known.ID, maxLeaked)
 		}
@@ -79,10 +77,6 @@ func (b *Backend) dealWithReported(ctx context.Context, c *call, found *foundTar
 		if known != nil {
 			again[known.Mark] = true
 			continue
-		}
-		mode, err := c.responseTo(ctx, k, found.imported[k.ID])
-		if err != nil {
-			return err
 		}
 		if byMode[mode] == nil {
 			byMode[mode] = &affected{}
@@ -101,6 +95,32 @@ func (b *Backend) dealWithReported(ctx context.Context, c *call, found *foundTar
 		}
 	}
 	return nil
+}
+
+// unanswered returns the reported versions of k for which mode does more than has been done: it would
+// end a version that they concern for good, or earlier. The marks of the incidents that have dealt with
+// the others are added to again.
+func (c *call) unanswered(ctx context.Context, k *keyring.Key, reported []int, mode incident.Mode, again map[string]bool) (left []int, err error) {
+	now := k.Now(c.store.Now())
+	for _, number := range reported {
+		needed := slices.ContainsFunc(k.Leaked(keyring.Leak{Versions: []int{number}}, now), func(concerned int) bool {
+			v, _ := k.Version(concerned)
+			return !v.HasLeaked() || mode.EndsAtOnce() && v.AcceptedAt(now)
+		})
+		if needed {
+			left = append(left, number)
+			continue
+		}
+		v, _ := k.Version(number)
+		again[v.Incident] = true
+		if v.AcceptedAt(now) {
+			text := fmt.Sprintf("version %d of %s was reported as leaked while it is still accepted", number, k.NameOrID())
+			if err := c.incidents.NoteReport(ctx, v.Incident, actorReport, text); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return left, nil
 }
 
 // responseTo returns what the role of a key says about leaks. For an imported token, which may

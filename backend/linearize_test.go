@@ -89,12 +89,13 @@ func step(k *refKey, in keyAsk, out keyAnswer) (bool, *refKey) {
 				lasts = append(lasts, n)
 			}
 		}
+		i.keys[k.id] = []int{leaked.number}
 		for _, last := range lasts {
 			next = k.clone()
 			if last >= 0 {
 				next.versions[last].ended = linearNow.Add(1)
 			}
-			_, successor, _ := next.leak(linearNow, linearRole, i, []int{leaked.number})
+			_, successor, _ := next.leak(linearNow, linearRole, i)
 			if last >= 0 {
 				next.versions[last].ended = linearNow
 			}

@@ -126,6 +126,9 @@ func (x *modelMachine) dealWith(id string, i *refIncident, send func() *answer) 
 			x.look()
 		}
 	}
+	if i.opened.IsZero() {
+		i.opened = x.now()
+	}
 	after := x.ref.clone()
 	if i.mode != "decide" {
 		after.work(x.now().Add(modelCut), i)
@@ -162,18 +165,22 @@ func (x *modelMachine) reportLeak() {
 		x.Skip("what storage fails is for the tests of crashes")
 	}
 	ids := x.m.list("incidents/", nil)
-	known := v.state == "compromised" || v.leaks || slices.ContainsFunc(slices.Collect(maps.Values(x.ref.incidents)), func(i *refIncident) bool {
-		return i.reported && !i.closed && slices.Contains(i.keys[k.id], v.number)
+	i := newRefIncident("decide")
+	if i.reported, i.keys[k.id] = true, []int{v.number}; !v.brought {
+		i.mode = map[string]string{"rotate": "replace", "revoke": "end", "alert": "decide"}[x.ref.roles[k.role].response]
+	}
+	needed := slices.ContainsFunc(i.concerns(k, x.now()), func(number int) bool {
+		one := k.version(number)
+		return one.state != "compromised" && !one.leaks || i.mode != "decide" && one.accepted(k.now(x.now()))
+	})
+	known := !needed || i.mode == "decide" && slices.ContainsFunc(slices.Collect(maps.Values(x.ref.incidents)), func(other *refIncident) bool {
+		return other.reported && !other.closed && slices.Contains(other.keys[k.id], v.number)
 	})
 	if known {
 		if a := x.m.reportNow(presented); a.status != http.StatusOK || len(x.m.list("incidents/", nil)) != len(ids) {
 			x.Fatalf("a leak that is known is reported: %s", a)
 		}
 		return
-	}
-	i := newRefIncident("decide")
-	if i.reported, i.keys[k.id] = true, []int{v.number}; !v.brought {
-		i.mode = map[string]string{"rotate": "replace", "revoke": "end", "alert": "decide"}[x.ref.roles[k.role].response]
 	}
 	var id string
 	x.dealWith("reported", i, func() *answer {

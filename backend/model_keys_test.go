@@ -107,7 +107,7 @@ func (x *modelMachine) rotate() {
 }
 
 func (x *modelMachine) promote() {
-	x.verb("promote", x.name(), nil, func(k *refKey, r refRole) bool {
+	x.verb("promote", x.name(), nil, x.unlessSuspect(func(k *refKey, r refRole) bool {
 		now := k.now(x.now())
 		k.settle(now)
 		if k.in("pending") == nil || k.closed(now, r) {
@@ -116,14 +116,14 @@ func (x *modelMachine) promote() {
 		k.promote(now, r)
 		k.prune(now, r)
 		return true
-	})
+	}))
 }
 
 func (x *modelMachine) rollback() {
 	number, newer, force := x.before(), rapid.IntRange(0, 3).Draw(x.T, "revoke_newer") == 0, rapid.Bool().Draw(x.T, "force")
-	x.verb("rollback", x.name(), object{fieldVersion: number, fieldRevokeNewer: newer, fieldForce: force}, func(k *refKey, r refRole) bool {
+	x.verb("rollback", x.name(), object{fieldVersion: number, fieldRevokeNewer: newer, fieldForce: force}, x.unlessSuspect(func(k *refKey, r refRole) bool {
 		return k.rollback(x.now(), r, number, newer, force)
-	})
+	}))
 }
 
 func (x *modelMachine) extend() {
@@ -133,9 +133,9 @@ func (x *modelMachine) extend() {
 	if k := x.ref.keys[name]; k != nil && slices.ContainsFunc(k.versions, func(v *refVersion) bool { return v.leaks }) {
 		x.ref.stretched = true
 	}
-	x.verb("extend", name, object{fieldVersion: number, fieldOverlapPeriod: int(by.Seconds())}, func(k *refKey, r refRole) bool {
+	x.verb("extend", name, object{fieldVersion: number, fieldOverlapPeriod: int(by.Seconds())}, x.unlessSuspect(func(k *refKey, r refRole) bool {
 		return k.extend(x.now(), r, number, by)
-	})
+	}))
 }
 
 func (x *modelMachine) retire() {

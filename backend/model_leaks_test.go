@@ -13,10 +13,11 @@ import (
 // refIncident is an incident.
 type refIncident struct {
 	mode string
-	// keys has the ids of the affected keys with their affected versions, nil for all that
-	// are accepted when the work begins. If role is set, all its keys are affected instead.
-	keys map[string][]int
-	role string
+	// keys has the ids of the affected keys with their affected versions, nil for all, see
+	// concerns. If role is set, all its keys are affected instead.
+	keys   map[string][]int
+	role   string
+	opened time.Time
 	// overlap is how long the versions are still accepted. narrowed are the scopes that
 	// they keep during it, nil for all.
 	overlap  time.Duration
@@ -141,12 +142,11 @@ func (m *reference) failed(i *refIncident) (n int) {
 // work replaces or ends the affected keys, as the incident's mode says.
 func (m *reference) work(t time.Time, i *refIncident) {
 	for _, k := range m.keys {
-		versions, named := i.keys[k.id]
-		if !named && (i.role == "" || i.role != k.role) {
+		if _, named := i.keys[k.id]; !named && (i.role == "" || i.role != k.role) {
 			continue
 		}
 		r := m.role(k.role)
-		affected, made, unread := k.leak(t, r, i, versions)
+		affected, made, unread := k.leak(t, r, i)
 		if affected == 0 && made == nil && !unread {
 			continue
 		}
@@ -173,8 +173,8 @@ const modelCut = time.Millisecond
 // leak ends the affected versions of the key, at once or after an overlap, and returns how
 // many there are. If the active one is among them, or if the key is named and another leak has left
 // it without one, it gets a successor. unread is set if it gets none because nobody could read it.
-func (k *refKey) leak(t time.Time, r refRole, i *refIncident, versions []int) (ended int, made *refVersion, unread bool) {
-	before, now, accepted := k.clone(), k.now(t), k.acceptedNow(k.now(t.Add(-modelCut)))
+func (k *refKey) leak(t time.Time, r refRole, i *refIncident) (ended int, made *refVersion, unread bool) {
+	before, now, versions := k.clone(), k.now(t), i.concerns(k, t.Add(-modelCut))
 	k.settle(now)
 	active, overlap := k.in("active"), min(i.overlap, r.maxOverlap)
 	var leaked []*refVersion
@@ -185,10 +185,6 @@ func (k *refKey) leak(t time.Time, r refRole, i *refIncident, versions []int) (e
 		}
 	}
 	revives := active == nil && !k.leased && i.role == "" && i.mode != "end" && last.state == "compromised"
-	if versions == nil {
-		versions = accepted
-	}
-	versions = k.reach(versions)
 	for _, v := range k.versions {
 		if !slices.Contains(versions, v.number) {
 			continue

@@ -4,6 +4,7 @@ package backend
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -378,7 +379,7 @@ func TestOfSeveralOldVersionsTheFirstToEndCounts(t *testing.T) {
 }
 
 // TestAnUndecidedIncidentIsALeak checks that nothing advises to accept a version again that an
-// undecided incident names, and that whoever does so all the same is warned.
+// undecided incident names, and that the engine refuses to until the incident is closed.
 func TestAnUndecidedIncidentIsALeak(t *testing.T) {
 	t.Parallel()
 	for path, data := range map[string]object{"extend/acme": {fieldVersion: 1, "overlap_period": "24h"}, "rollback/acme": {fieldVersion: 1}} {
@@ -400,10 +401,10 @@ func TestAnUndecidedIncidentIsALeak(t *testing.T) {
 		if one := aMap(t, list(t, m.read("refusals")["keys"])[0]); one[fieldHelp] != "handover" || one[fieldIncident] != "log" {
 			t.Errorf("refusals answers %v", one)
 		}
-		m.wantWarning(m.request(logical.UpdateOperation, path, data), "has leaked (incident log)")
-		if lines := toJSON(m.read("incidents/log")["timeline"]); !strings.Contains(lines, "version 1 of acme is accepted until") {
-			t.Errorf("after %s the incident has %s", path, lines)
-		}
+		m.refused(http.StatusBadRequest, logical.UpdateOperation, path, data, "has leaked (incident log)", "action=close")
+		m.write("incidents/log", object{"action": "close", "reason": "a false alarm"})
+		m.write(path, data)
+		m.wantCodes("VALID", v1)
 	}
 }
 

@@ -29,7 +29,8 @@ func (b *Backend) pathExtend() []*framework.Path {
 rollback_window is accepted again.
 
 The end can only move later, up to the role's max_overlap_period after the version was
-replaced. If the version has leaked, the response has a warning.`,
+replaced. A version that an undecided incident names is refused. In the overlap of an
+incident with mode=rotate, the response has a warning.`,
 	}}
 }
 
@@ -44,6 +45,9 @@ func (b *Backend) extendKey(ctx context.Context, c *call) (*logical.Response, er
 			by = *d
 		}
 		next, err := k.Extend(cause, r.Policy(), c.number(fieldVersion), by)
+		if err == nil {
+			err = suspects.refuse(k, next, c.number(fieldVersion), cause.Now, "extended")
+		}
 		if err != nil {
 			return nil, err
 		}

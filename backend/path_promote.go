@@ -26,7 +26,7 @@ func (b *Backend) pathPromote() []*framework.Path {
 		},
 		HelpSynopsis: "Promote the pending version of a key.",
 		HelpDescription: `Ends the activation_delay of the pending version now. The overlap of the previous
-version begins.
+version begins. A version that an undecided incident names is refused.
 
 The response has a warning if a verifier does not know the new version yet, or if no
 client could fetch the new key with a claim code.`,
@@ -34,9 +34,16 @@ client could fetch the new key with a claim code.`,
 }
 
 func (b *Backend) promoteKey(ctx context.Context, c *call) (*logical.Response, error) {
+	suspects, err := c.suspects(ctx)
+	if err != nil {
+		return nil, err
+	}
 	return b.verb(ctx, c, func(k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
 		kept := lifecycle.KeepPlaintext(k, r)
 		next, err := kept.Promote(cause, r.Policy(), c.number(fieldVersion))
+		if err == nil {
+			err = suspects.refuse(k, next, c.number(fieldVersion), cause.Now, "promoted")
+		}
 		if err == nil {
 			c.warnOfPromotion(k)
 			if why := c.keeper.Unclaimable(ctx, kept); why != "" {

@@ -105,7 +105,7 @@ func (c *call) keysToRotate(ctx context.Context, roleName string) ([]string, err
 	if !c.has(fieldKeys) {
 		return nil, nil
 	}
-	names := c.list(fieldKeys)
+	names := c.keyNames()
 	if len(names) == 0 || len(names) > maxItems {
 		return nil, badInput("keys must hold between 1 and %d names, got %d; without it all keys of the role are rotated", maxItems, len(names))
 	}

@@ -35,8 +35,8 @@ func (b *Backend) pathRollback() []*framework.Path {
 within the role's rollback_window.
 
 The version that was active until now gets a full overlap. The next automatic rotation is
-a full rotation_period away, or at the next time of rotation_schedule. If an open incident
-names the earlier version as leaked, the response has a warning.`,
+a full rotation_period away, or at the next time of rotation_schedule. A version that an
+undecided incident names is refused.`,
 	}}
 }
 
@@ -50,6 +50,9 @@ func (b *Backend) rollbackKey(ctx context.Context, c *call) (*logical.Response, 
 			Version: c.number(fieldVersion), Overlap: r.OverlapPeriod,
 			RevokeNewer: c.flag(fieldRevokeNewer), Force: c.flag(fieldForce),
 		})
+		if err == nil {
+			err = suspects.refuse(k, next, c.number(fieldVersion), cause.Now, "rolled back to")
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -51,70 +51,64 @@ func (c *call) suspects(ctx context.Context) (suspects, error) {
 	return all, nil
 }
 
-// of returns the versions of k that the incidents name. Where one names only the key or its role, it
-// is about the versions that were accepted when it was opened, or when its work began.
+// leaks returns what the incidents are still to do to k. Those that have changed it are left out: its
+// versions say the rest.
+func (all suspects) leaks(k *keyring.Key, now time.Time) (leaks []keyring.Leak) {
+	for _, s := range all {
+		target, named := incident.TargetOf(s.targets, k.ID)
+		if _, done := k.MarkOf(s.Mark); !done && (named || s.Role == k.Role) {
+			leaks = append(leaks, s.Leak(target, now))
+		}
+	}
+	return leaks
+}
+
+// of returns the versions of k that the incidents concern, and have not marked as leaked yet.
 func (all suspects) of(k *keyring.Key, now time.Time) rollover.Suspects {
 	marks := rollover.Suspects{}
-	for _, s := range all {
-		leak := keyring.Leak{Incident: s.Mark, Since: s.Started}
-		if s.Started.IsZero() {
-			leak.Since = s.Opened
-		}
-		if s.Role == "" {
-			target, named := incident.TargetOf(s.targets, k.ID)
-			if !named {
-				continue
-			}
-			leak.Versions, leak.Digests = target.Versions, target.Digests
-		} else if s.Role != k.Role {
-			continue
-		}
+	for _, leak := range all.leaks(k, now) {
 		for _, number := range k.Leaked(leak, now) {
-			marks[number] = s.Mark
+			marks[number] = leak.Incident
 		}
 	}
 	return marks
 }
 
+// refuse returns an error if the change from k to next extends or activates a suspect version. asked
+// is the version in the request, or 0, and done says in a word what the change does to it.
+func (all suspects) refuse(k, next *keyring.Key, asked int, now time.Time, done string) error {
+	number, _ := changeOf(k, next, asked, now)
+	mark, named := all.of(k, now)[number]
+	if !named {
+		return nil
+	}
+	id := incident.IDOf(mark)
+	remedy := "that incident is about to end it"
+	if slices.ContainsFunc(all, func(s suspect) bool { return s.Mark == mark && s.Mode == incident.Decide }) {
+		remedy = fmt.Sprintf("decide with mode at incidents/%s, or close that with action=close and a reason if it was a false alarm", id)
+	}
+	return badInput("version %d of %s has leaked (incident %s) and cannot be %s: %s", number, k.Label(), id, done, remedy)
+}
+
 // tellAccepted warns the caller of each leaked version that next accepts for longer than k, and notes
 // it in its incidents. That has to be done before next is stored, so that no incident ends too early.
-func (c *call) tellAccepted(ctx context.Context, all suspects, k, next *keyring.Key, cause keyring.Cause) error {
-	named := all.of(k, cause.Now)
+func (c *call) tellAccepted(ctx context.Context, _ suspects, k, next *keyring.Key, cause keyring.Cause) error {
 	for i := range next.Versions {
 		v := &next.Versions[i]
 		before, _ := k.Version(v.Number)
-		mark, leaked := named.Leaked(v)
-		longer := v.AcceptedUntil.After(before.AcceptedUntil) || v.AcceptedUntil.IsZero() && !before.AcceptedUntil.IsZero()
-		if !leaked || !longer || !v.AcceptedAt(cause.Now) {
+		if !v.EndsCompromised || !v.AcceptedUntil.After(before.AcceptedUntil) {
 			continue
 		}
 		ids, err := c.incidents.Extended(ctx, next, v, cause)
 		if err != nil {
 			return err
 		}
-		until := "it is replaced"
-		if !v.AcceptedUntil.IsZero() {
-			until = stamp(v.AcceptedUntil)
-		}
-		if id := incident.IDOf(mark); id != "" && !slices.Contains(ids, id) {
-			_, err := c.incidents.Change(ctx, id, func(i *incident.Incident) error {
-				if i.Mark != mark {
-					return incident.ErrNone
-				}
-				i.Timeline.Add(cause.Now, cause.Actor, fmt.Sprintf("version %d of %s is accepted until %s, by a request", v.Number, k.NameOrID(), until))
-				return nil
-			})
-			if err != nil && !errors.Is(err, incident.ErrNone) {
-				return err
-			}
-			ids = append(ids, id)
-		}
 		about := ""
 		if len(ids) > 0 {
 			about = " (incident " + strings.Join(ids, ", ") + ")"
 		}
 		c.warn(fmt.Sprintf("version %d has leaked%s, and can be used by third parties until %s. If the client only lacks its new key, "+
-			"hand that over, and end this version with revoke", v.Number, about, until))
+			"hand that over, and end this version with revoke", v.Number, about, stamp(v.AcceptedUntil)))
 	}
 	return nil
 }

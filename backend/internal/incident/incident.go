@@ -31,6 +31,9 @@ const (
 	Decide Mode = "decide"
 )
 
+// EndsAtOnce reports whether the mode leaves the affected versions no time.
+func (m Mode) EndsAtOnce() bool { return m == Replace || m == End }
+
 // Modes are all of them.
 var Modes = []Mode{Replace, End, Rotate, Decide}
 
@@ -211,7 +214,7 @@ type Tried struct {
 }
 
 // Target is a key that an incident is about. If Versions is nil, all are affected that were
-// accepted when the work began.
+// accepted or restorable between its opening and the beginning of its work.
 //
 // Digests are those of given tokens whose key could not be read, because its entry is damaged.
 // Versions then is not nil. The work finds the versions once somebody has mended the entry.
@@ -322,17 +325,23 @@ func (i *Incident) equal(other *Incident) bool {
 	return errA == nil && errB == nil && bytes.Equal(a, b)
 }
 
-// leak returns what the incident does to one of its keys.
-func (i *Incident) leak(t Target) keyring.Leak {
-	l := keyring.Leak{Incident: i.Mark, Versions: t.Versions, Digests: t.Digests, Since: i.Started, Named: i.Role == "", Complete: i.Work.Complete}
+// Leak returns what the incident does to one of its keys. For an undecided one, that is what a
+// decision at now would be about.
+func (i *Incident) Leak(t Target, now time.Time) keyring.Leak {
+	l := keyring.Leak{
+		Incident: i.Mark, Versions: t.Versions, Digests: t.Digests, Opened: i.Opened, Since: i.Started, Clock: now,
+		Named: i.Role == "", Complete: i.Work.Complete,
+	}
+	if l.Since.IsZero() {
+		l.Since = now
+	}
 	if i.Mode == Rotate {
 		l.Overlap, l.Scopes = i.Overlap, i.OverlapScopes
 	}
 	return l
 }
 
-// Start begins the work. It affects the versions that are accepted now, and none that are made
-// later.
+// Start begins the work. It affects no version that is made later.
 func (i *Incident) Start(mode Mode, now time.Time, actor string) {
 	i.Mode, i.Started = mode, now
 	i.Timeline.Add(now, actor, startedText[mode])

@@ -46,14 +46,15 @@ func (r *Register) Targets(ctx context.Context, i *Incident) ([]Target, error) {
 }
 
 // Reported returns an incident that is not closed, came from a report, and is about all
-// versions of t. It returns nil if there is none.
-func (r *Register) Reported(ctx context.Context, t Target) (*Incident, error) {
+// versions of t. If mode ends them at once, the incident has to do that, too. It returns nil if there
+// is none.
+func (r *Register) Reported(ctx context.Context, t Target, mode Mode) (*Incident, error) {
 	open, err := r.Unclosed(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, i := range open {
-		if i.Reports == 0 {
+		if i.Reports == 0 || mode.EndsAtOnce() && (!i.Mode.EndsAtOnce() || i.Paused) {
 			continue
 		}
 		targets, err := r.targetsOf(ctx, i)
@@ -83,6 +84,22 @@ func (r *Register) ReportedAgain(ctx context.Context, marks map[string]bool) err
 			r.tallies.of(i.Mark).reports++
 			r.tallies.mu.Unlock()
 		}
+	}
+	return err
+}
+
+// NoteReport adds a line to the timeline of the incident with this mark, unless that came from a report
+// and counts them. Anybody can repeat a report, so each text is added once.
+func (r *Register) NoteReport(ctx context.Context, mark, actor, text string) error {
+	_, err := r.Change(ctx, IDOf(mark), func(i *Incident) error {
+		if i.Mark != mark || i.Reports > 0 || i.Timeline.Dropped > 0 || slices.ContainsFunc(i.Timeline.Lines, func(l Line) bool { return l.Text == text }) {
+			return ErrNone
+		}
+		i.Timeline.Add(r.store.Now(), actor, text)
+		return nil
+	})
+	if errors.Is(err, ErrNone) || errors.Is(err, store.ErrDamaged) {
+		return nil
 	}
 	return err
 }

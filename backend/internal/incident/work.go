@@ -77,7 +77,7 @@ func (r *Register) do(ctx context.Context, i *Incident, ids []string) (*Work, er
 		var k *keyring.Key
 		target, _ := TargetOf(targets, id)
 		err := panics.Guard(func() (err error) {
-			k, err = r.Keeper.EndLeaked(ctx, id, i.leak(target), i.Mode != End, causeOf(i))
+			k, err = r.Keeper.EndLeaked(ctx, id, i.Leak(target, r.store.Now()), i.Mode != End, causeOf(i))
 			return err
 		})
 		mu.Lock()

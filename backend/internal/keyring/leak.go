@@ -17,12 +17,12 @@ type Leak struct {
 	// Incident is the mark of the incident. It is stored in the versions that end, and in the
 	// successor.
 	Incident string
-	// Versions are the numbers of the versions that leaked. Nil means all that were accepted at
-	// Since; those made later are left alone. Clock is the wall clock's time. If the key was
-	// last changed later than that, the clock has been set back since, and the time of that
-	// change takes the place of Since.
-	Versions     []int
-	Since, Clock time.Time
+	// Versions are the numbers of the versions that leaked. Nil means all that were accepted, or
+	// could be restored, at some time from Opened to Since; those made later are left alone. A zero
+	// Opened means Since. Clock is the wall clock's time. If the key was last changed later than
+	// that, the clock has been set back since, and the time of that change takes the place of Since.
+	Versions             []int
+	Opened, Since, Clock time.Time
 	// Digests are those of further tokens that leaked. Which versions they belong to was not
 	// known when the leak was reported.
 	Digests []token.Digest
@@ -45,8 +45,9 @@ type Leak struct {
 	EndPending bool
 }
 
-// Leaked returns the numbers of the versions that l describes, and of those that holders got in
-// exchange for one of them. Some may have ended before.
+// Leaked returns the numbers of the versions that a leak concerns: those that l describes, and each
+// one that a holder has got for one of them, in use or not. Some may have ended before. Whatever ends,
+// shows or protects the versions of a leak asks this function.
 func (k *Key) Leaked(l Leak, now time.Time) []int {
 	if _, marked := k.MarkOf(l.Incident); l.Complete && !marked {
 		return nil
@@ -55,10 +56,12 @@ func (k *Key) Leaked(l Leak, now time.Time) []int {
 	if !l.Clock.IsZero() && k.Recorded.After(l.Clock) {
 		since = k.Recorded
 	}
+	from := clock.NoLater(since, l.Opened)
 	var numbers []int
 	for i := range k.Versions {
 		v := &k.Versions[i]
-		if l.Versions == nil && acceptedAt(v, since, k.Now(now)) || slices.Contains(l.Versions, v.Number) || slices.ContainsFunc(l.Digests, v.Digest.Equal) {
+		wasThere := !v.CreatedTime.After(since) && v.usableAfter(from, k.Now(now))
+		if l.Versions == nil && wasThere || slices.Contains(l.Versions, v.Number) || slices.ContainsFunc(l.Digests, v.Digest.Equal) {
 			numbers = append(numbers, v.Number)
 		}
 	}
@@ -84,10 +87,35 @@ func (k *Key) NeedsSuccessor(l Leak, now time.Time) bool {
 	return l.Named && last.StateAt(now) == StateCompromised
 }
 
-// acceptedAt reports whether v was accepted at since, by what is known at now.
-func acceptedAt(v *Version, since, now time.Time) bool {
+// usableAfter reports whether v was accepted, or could be restored, after t, by what is known at now.
+func (v *Version) usableAfter(t, now time.Time) bool {
 	end := v.EndedAt(now)
-	return !v.CreatedTime.After(since) && (end.IsZero() || end.After(since))
+	return end.IsZero() || end.After(t) || v.StateAt(now) == StateRetired && v.restorableUntil().After(t)
+}
+
+// HasLeaked reports whether v has ended as compromised, or does so after an overlap.
+func (v *Version) HasLeaked() bool { return v.EndsCompromised || v.State == StateCompromised }
+
+// voidHandover makes the hand-over code of k useless if it would deliver the successor of v, which is
+// about to end as leaked: the code may have leaked with v. If another version is active, the code
+// stays valid, because it may have just been sent to the right person.
+func (k *Key) voidHandover(v *Version) {
+	if active, ok := k.Active(); !ok || active.Number == v.Number {
+		k.HandoverID = ""
+	}
+}
+
+// WithLeakedImports returns a copy of k, which is about to be deleted, whose imported versions are
+// compromised if l concerns them. Otherwise the next import would bring them back.
+func (k *Key) WithLeakedImports(c Cause, l Leak) *Key {
+	n := k.Clone()
+	for _, number := range k.Leaked(l, c.Now) {
+		if v := n.at(number); v.Imported && !v.HasLeaked() {
+			v.end(StateCompromised, k.Now(c.Now), "deleted during an incident")
+			v.Incident = l.Incident
+		}
+	}
+	return n
 }
 
 // EndLeaked ends the versions that l is about as compromised: now, or once l.Overlap is over, and
@@ -151,6 +179,7 @@ func (k *Key) endPlanned(c Cause, leaked []int) {
 // endLater begins the overlap after which a leaked version is compromised. One that is in an
 // overlap already is not accepted for longer because of that.
 func (k *Key) endLater(c Cause, v *Version, l Leak) {
+	k.voidHandover(v)
 	until := c.Now.Add(l.Overlap)
 	if k.Leased() { // its lease can still be renewed, so its present end does not cut it
 		until = clock.NoLater(until, k.Lease.MaxExpireTime)

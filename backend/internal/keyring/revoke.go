@@ -157,6 +157,9 @@ func (k *Key) EndAll(c Cause, cleanup Cleanup) *Key {
 
 // endFinally ends v as state, which is revoked or compromised, and records the event.
 func (k *Key) endFinally(c Cause, v *Version, state State) {
+	if state == StateCompromised {
+		k.voidHandover(v)
+	}
 	from := v.StateAt(c.Now)
 	reason := cmp.Or(c.Reason, state.String())
 	v.end(state, c.Now, reason)

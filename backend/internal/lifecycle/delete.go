@@ -9,8 +9,9 @@ import (
 )
 
 // Delete ends a key for good. Only its compromised versions are remembered. The caller holds
-// the lock of its name, if it has one. It is no error if the key does not exist.
-func (kp *Keeper) Delete(ctx context.Context, id string, cause keyring.Cause) error {
+// the lock of its name, if it has one. It is no error if the key does not exist. leaks are those of
+// incidents that have not dealt with the key yet, see Key.WithLeakedImports.
+func (kp *Keeper) Delete(ctx context.Context, id string, cause keyring.Cause, leaks ...keyring.Leak) error {
 	defer kp.Store.LockKey(id)()
 	k, err := kp.Store.Key(ctx, id)
 	if err != nil || k == nil {
@@ -18,7 +19,7 @@ func (kp *Keeper) Delete(ctx context.Context, id string, cause keyring.Cause) er
 	}
 	if k.Deleted.IsZero() {
 		cause.Now = kp.Store.Now()
-		if k, err = kp.storeTombstone(ctx, k, cause); err != nil {
+		if k, err = kp.storeTombstone(ctx, k, cause, leaks...); err != nil {
 			return err
 		}
 	}
@@ -30,8 +31,12 @@ func (kp *Keeper) Delete(ctx context.Context, id string, cause keyring.Cause) er
 
 // storeTombstone stores a tombstone in place of a key, and returns it. From then on the key is
 // deleted. finishDelete removes the rest, now or in a later tick.
-func (kp *Keeper) storeTombstone(ctx context.Context, k *keyring.Key, cause keyring.Cause) (*keyring.Key, error) {
-	tomb := k.EndAll(cause, kp.Store.Cleanup(k))
+func (kp *Keeper) storeTombstone(ctx context.Context, k *keyring.Key, cause keyring.Cause, leaks ...keyring.Leak) (*keyring.Key, error) {
+	last := k
+	for _, leak := range leaks {
+		last = last.WithLeakedImports(cause, leak)
+	}
+	tomb := last.EndAll(cause, kp.Store.Cleanup(last))
 	if err := kp.commit(ctx, k, tomb, nil, cause.Now); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: MPL-2.0
+
+package backend
+
+import (
+	"maps"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/vault/sdk/logical"
+)
+
+// TestALeakByNameEndsWhatCouldBeRestored has a key whose version 1 is gone for good, and whose version 2
+// can be restored.
+func TestALeakByNameEndsWhatCouldBeRestored(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		about object
+		wait  time.Duration // for the decision
+		want  string
+	}{
+		"by name":      {object{"keys": "acme"}, 0, "RETIRED COMPROMISED COMPROMISED"},
+		"by role":      {object{"role": "r"}, 0, "RETIRED COMPROMISED COMPROMISED"},
+		"decided late": {object{"keys": "acme"}, 3 * time.Hour, "RETIRED COMPROMISED COMPROMISED"},
+		"by API key":   {nil, 0, "RETIRED RETIRED COMPROMISED"},
+	} {
+		for _, mode := range []object{{"mode": "replace"}, {"mode": "end"}, {"mode": "rotate", "overlap_period": "1m"}} {
+			t.Run(name+" "+text(t, mode["mode"]), func(t *testing.T) {
+				m := newMount(t)
+				m.role(object{"overlap_period": "1h", "rollback_window": "2h"})
+				v1, v2 := m.key("acme", nil), m.rotate("acme", nil)
+				m.clock.Advance(2 * time.Hour)
+				v3 := m.rotate("acme", nil)
+				m.clock.Advance(2 * time.Hour)
+				about := maps.Clone(tt.about)
+				if about == nil {
+					about = object{"tokens": v3}
+				}
+				m.write("incidents/log", join2(about, object{"mode": "decide"}))
+				m.clock.Advance(tt.wait)
+				m.write("incidents/log", mode)
+				m.clock.Advance(2 * time.Minute)
+				m.wantCodes(tt.want, v1, v2, v3)
+			})
+		}
+	}
+}
+
+func TestASuspectVersionIsNotPromoted(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.role(nil)
+	m.key("acme", nil)
+	m.write("incidents/log", object{"mode": "decide", "tokens": m.rotate("acme", object{"activation_delay": "1h"})})
+	m.refused(http.StatusBadRequest, logical.UpdateOperation, "promote/acme", nil, "version 2", "incident log", "cannot be promoted")
+}
+
+// TestALinkEndsWithTheLeakedActiveVersion makes a link while version 2 is active and version 1 retiring.
+func TestALinkEndsWithTheLeakedActiveVersion(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		path  string
+		data  object
+		works bool
+	}{
+		"an incident":             {"incidents/log", object{"keys": "acme", "mode": "replace"}, false},
+		"one with an overlap":     {"incidents/log", object{"role": "r", "mode": "rotate", "overlap_period": "1h"}, false},
+		"revoked as leaked":       {"revoke/acme", object{"version": 2, "compromised": true, "rotate": true}, false},
+		"revoked for other cause": {"revoke/acme", object{"version": 2, "rotate": true}, true},
+		"an older version leaked": {"revoke/acme", object{"version": 1, "compromised": true}, true},
+		"an undecided incident":   {"incidents/log", object{"keys": "acme", "mode": "decide"}, true},
+	} {
+		m := newMount(t)
+		m.role(nil)
+		m.key("acme", nil)
+		m.rotate("acme", nil)
+		code := m.handOver("acme", nil)
+		m.write(tt.path, tt.data)
+		if a := m.claimed(code); (a.status == http.StatusOK) != tt.works {
+			t.Errorf("%s: the link is answered %s", name, a)
+		}
+	}
+}
+
+// TestAReportEndsWhatAnIncidentStillAccepts also checks that the link to the new key survives both the
+// report and its repetition.
+func TestAReportEndsWhatAnIncidentStillAccepts(t *testing.T) {
+	t.Parallel()
+	for response, want := range map[string]struct {
+		code      string
+		incidents int
+	}{"revoke": {"COMPROMISED", 2}, "rotate": {"COMPROMISED", 2}, "alert": {"VALID", 1}} {
+		m := newMount(t)
+		m.write("config", object{"report_leak": true})
+		m.role(object{"leak_response": response})
+		leaked := m.key("acme", nil)
+		m.write("incidents/log", object{"tokens": leaked, "mode": "rotate", "overlap_period": "20h"})
+		link := m.handOver("acme", nil)
+		m.reportNow(leaked)
+		m.reportNow(leaked)
+		i, ids := m.read("incidents/log"), m.list("incidents/", nil)
+		if m.code(leaked) != want.code || len(ids) != want.incidents || i["mode"] != "rotate" {
+			t.Errorf("%s: the key is %s, and there are the incidents %v", response, m.code(leaked), ids)
+		}
+		if noted := strings.Count(toJSON(i["timeline"]), "was reported as leaked"); noted != 2-want.incidents {
+			t.Errorf("%s: the timeline is %v", response, i["timeline"])
+		}
+		if a := m.claimed(link); a.status != http.StatusOK || number(t, a.data[fieldVersion]) != 2 || m.current("acme") != 2 {
+			t.Errorf("%s: the link is answered %s", response, a)
+		}
+	}
+}
+
+// TestAReportFollowsTheExchange reports a version that has ended, while the one that was got for it is in
+// the overlap of an incident.
+func TestAReportFollowsTheExchange(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.write("config", object{"report_leak": true})
+	m.selfRole(object{"leak_response": "revoke"})
+	v1 := m.key("acme", nil)
+	v2 := text(t, m.exchange(v1)[fieldAPIKey])
+	m.write("incidents/log", object{"tokens": v1, "mode": "rotate", "overlap_period": "1h"})
+	m.write("revoke/acme", object{"version": 1})
+	m.wantCodes("COMPROMISED VALID", v1, v2)
+	m.reportNow(v1)
+	m.wantCodes("COMPROMISED COMPROMISED", v1, v2)
+}
