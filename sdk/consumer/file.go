@@ -89,7 +89,7 @@ func parseFile(content []byte) (Key, error) {
 	case len(content) == 0:
 		return Key{}, errEmptyFile
 	case content[0] != '{':
-		return NewKey(unquoted(string(content)), 0)
+		return NewKey(token.Unwrap(string(content)), 0)
 	}
 	var creds struct {
 		APIKey  *string     `json:"api_key"`
@@ -119,14 +119,6 @@ func parseFile(content []byte) (Key, error) {
 func plainText(content []byte) []byte {
 	plain, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), content) // what cannot be converted is no key
 	return plain
-}
-
-// unquoted returns a text without the quotes around it.
-func unquoted(text string) string {
-	if n := len(text); n >= 2 && text[0] == text[n-1] && (text[0] == '"' || text[0] == '\'') {
-		return text[1 : n-1]
-	}
-	return text
 }
 
 // printableID returns id if it has the form of one, and may be logged. Otherwise it returns an empty text.

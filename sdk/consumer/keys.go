@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
 // KeysOrigin reads one or two keys that a person keeps up to date; see [Keys] and
@@ -110,7 +112,7 @@ func parseKeys(content []byte) ([]Key, error) {
 			continue
 		}
 		for _, word := range strings.FieldsFunc(line, func(r rune) bool { return strings.ContainsRune(" \t\r\n,;", r) }) {
-			key, err := NewKey(unquoted(word), 0)
+			key, err := NewKey(token.Unwrap(word), 0)
 			if err != nil {
 				return nil, err
 			}

@@ -48,6 +48,7 @@ class Environment(unittest.TestCase):
             ("BAO_ADDR", "https://bao.test", "https://bao.test other s.bao"),
             ("VAULT_TOKEN", "hvs.vault", "https://bao.test other hvs.vault"),
             ("VAULT_ADDR", "https://vault.test", "https://vault.test - hvs.vault"),
+            ("VAULT_ADDR", "https://vault.test\r\n", "https://vault.test - hvs.vault"),
             ("VAULT_AGENT_ADDR", "https://agent.test", "https://agent.test - hvs.vault"),
             ("VAULT_AGENT_ADDR", "", "https://vault.test - hvs.vault"),
             ("BAO_CACERT", "/there/is/no/such/file", "https://vault.test - hvs.vault"),

@@ -7,12 +7,16 @@
  * address of Vault that the program names, if it does.
  */
 export function variable(name: string, given?: string): string | undefined {
-  const { env } = process;
-  return env[`VAULT_${name}`] || (baoCounts(name, given) && env[`BAO_${name}`]) || undefined;
+  return read(`VAULT_${name}`) || (baoCounts(name, given) && read(`BAO_${name}`)) || undefined;
+}
+
+/** Returns a variable without the line break that a file or a Kubernetes secret leaves at its end. */
+function read(name: string): string | undefined {
+  return process.env[name]?.trim();
 }
 
 function baoCounts(name: string, given?: string): boolean {
-  const { VAULT_ADDR, VAULT_AGENT_ADDR, BAO_ADDR } = process.env;
+  const [VAULT_ADDR, VAULT_AGENT_ADDR, BAO_ADDR] = ["VAULT_ADDR", "VAULT_AGENT_ADDR", "BAO_ADDR"].map(read);
   const variables = [VAULT_ADDR, VAULT_AGENT_ADDR].filter((value) => value);
   const addresses = given ? [given] : variables;
   if (addresses.length === 0) return true;

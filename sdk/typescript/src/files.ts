@@ -21,7 +21,7 @@ export function file(path: string): Origin {
     patience: 5_000, // Agent looks every 2 seconds at its quickest
     toString: () => shownFile(path),
     async fetch() {
-      const text = (await readText(path)).trim();
+      const text = trim(await readText(path));
       try {
         return { key: text.startsWith("{") ? parseAnswer(text) : parseKey(text), after: poll };
       } catch {
@@ -98,9 +98,22 @@ export async function readText(path: string): Promise<string> {
   }
 }
 
-/** Makes a key of a text, without white space and quotes around it. */
+const blank = /[\s\x85\u200b-\u200d\u2060]/;
+const quotes = ['""', "''", "``", "“”", "„“", "‘’", "«»"];
+
+/** Removes white space, and the characters without a width that web pages and files begin or end with. */
+function trim(text: string): string {
+  let [from, to] = [0, text.length];
+  while (from < to && blank.test(text.charAt(from))) from++;
+  while (from < to && blank.test(text.charAt(to - 1))) to--;
+  return text.slice(from, to);
+}
+
+/** Makes a key of a text, without what comes along when it is pasted. The rule is that of sdk/token.Unwrap. */
 function parseKey(text: string): Key {
-  return new Key(text.trim().replace(/^(["'])(.*)\1$/, "$2"));
+  let key = trim(text);
+  while (key.length > 1 && quotes.includes(key.charAt(0) + key.slice(-1))) key = trim(key.slice(1, -1));
+  return new Key(key);
 }
 
 function parseAnswer(text: string): Key {
@@ -109,11 +122,11 @@ function parseAnswer(text: string): Key {
 }
 
 function parseKeys(text: string): Key[] {
-  const lines = text.split(/\r?\n/).filter((line) => !line.trimStart().startsWith("#"));
+  const lines = text.split(/\r?\n/).filter((line) => !trim(line).startsWith("#"));
   const words = lines
     .join(" ")
     .split(/[\s,;]+/)
-    .filter(Boolean);
+    .filter(trim);
   try {
     return words.map(parseKey);
   } catch {

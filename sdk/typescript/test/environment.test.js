@@ -37,6 +37,7 @@ test("OpenBao's variables send nobody away from Vault's address", async (t) => {
     ["BAO_NAMESPACE", "other", "/bao other s.bao"],
     ["VAULT_TOKEN", "hvs.vault", "/bao other hvs.vault"],
     ["VAULT_ADDR", `${address}/vault`, "/vault - hvs.vault"],
+    ["VAULT_ADDR", `${address}/vault/ \r\n`, "/vault - hvs.vault"],
     ["VAULT_AGENT_ADDR", `${address}/agent`, "/agent - hvs.vault"],
     ["VAULT_AGENT_ADDR", "", "/vault - hvs.vault"],
     ["VAULT_NAMESPACE", "team", "/vault team hvs.vault"],

@@ -12,18 +12,23 @@ def variable(name: str, given: Optional[str]) -> Optional[str]:
 
     `given` is the address of Vault that the program names, if it does.
     """
-    value = os.environ.get("VAULT_" + name)
+    value = _read("VAULT_" + name)
     if not value and _bao_counts(name, given):
-        value = os.environ.get("BAO_" + name)
+        value = _read("BAO_" + name)
     return value or None
 
 
+def _read(name: str) -> str:
+    """Return a variable without the line break that a file or a Kubernetes secret leaves at its end."""
+    return os.environ.get(name, "").strip()
+
+
 def _bao_counts(name: str, given: Optional[str]) -> bool:
-    variables = [value for value in (os.environ.get("VAULT_ADDR"), os.environ.get("VAULT_AGENT_ADDR")) if value]
+    variables = [value for value in (_read("VAULT_ADDR"), _read("VAULT_AGENT_ADDR")) if value]
     addresses = [given] if given else variables
     if not addresses:
         return True
-    bao = os.environ.get("BAO_ADDR", "").rstrip("/")
+    bao = _read("BAO_ADDR").rstrip("/")
     same = bao in [address.rstrip("/") for address in addresses]
     if name.startswith("TOKEN"):
         return same or not bao

@@ -16,6 +16,8 @@ from ._shown import shown_file, shown_variable
 
 MAX_FILE = 64 << 10
 POLL = 1.0
+_BLANK = "".join(c for c in map(chr, range(0x3001)) if c.isspace()) + "\ufeff\u200b\u200c\u200d\u2060"
+_QUOTES = ('""', "''", "``", "“”", "„“", "‘’", "«»")
 
 
 def file(path: Union[str, os.PathLike[str]]) -> Origin:
@@ -57,10 +59,10 @@ def read_text(path: Path) -> str:
 
 
 def parse_key(text: str, version: int = 0) -> Key:
-    """Make a key of a text, without white space and quotes around it."""
-    text = text.strip()
-    if len(text) > 1 and text[0] == text[-1] and text[0] in "\"'":
-        text = text[1:-1]
+    """Make a key of a text, without what comes along when it is pasted. The rule is that of sdk/token.Unwrap."""
+    text = text.strip(_BLANK)
+    while len(text) > 1 and text[0] + text[-1] in _QUOTES:
+        text = text[1:-1].strip(_BLANK)
     return Key(text, version)
 
 
@@ -75,7 +77,7 @@ class _File(Quiet):
         return shown_file(self._path)
 
     def fetch(self, refused: Optional[Key]) -> Fetched:
-        key = _parse(read_text(self._path).strip())
+        key = _parse(read_text(self._path).strip(_BLANK))
         if key is None:
             raise NoKeyError(f"{self!r} holds no API key, nor one JSON object with api_key")
         return Fetched(key, POLL)
@@ -95,9 +97,9 @@ def _parse(text: str) -> Optional[Key]:
 
 def _parse_all(text: str) -> list[Key]:
     """Return the keys that a person has listed, or none where one of them is no key."""
-    lines = [line for line in text.splitlines() if not line.lstrip().startswith("#")]
+    lines = [line for line in text.splitlines() if not line.lstrip(_BLANK).startswith("#")]
     try:
-        return [parse_key(word) for word in re.split(r"[\s,;]+", "\n".join(lines)) if word]
+        return [parse_key(word) for word in re.split(r"[\s,;]+", "\n".join(lines)) if word.strip(_BLANK)]
     except ValueError:
         return []
 
