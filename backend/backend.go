@@ -80,6 +80,8 @@ type Backend struct {
 	// arrive; see throttle.
 	arrived atomic.Uint64
 	misses  *missLimiter
+	// guesses limits the guesses of imported keys at identify.
+	guesses *missLimiter
 	// strangers limits callers without a token who report leaks. It is nil until one does.
 	strangers atomic.Pointer[missLimiter]
 	metrics   *metrics.Metrics
@@ -101,6 +103,7 @@ func newBackend(ctx context.Context, conf *logical.BackendConfig, c clock.Clock,
 	}
 	counts := metrics.New(c, version.Version, version.Commit)
 	b := &Backend{clock: c, rand: random, pause: sleep, misses: newMissLimiter(c, missRate, missBurst), metrics: counts, count: counts.Count}
+	b.guesses = newMissLimiter(c, guessRate, guessBurst)
 	b.Backend = &framework.Backend{
 		Help:           strings.TrimSpace(backendHelp),
 		BackendType:    logical.TypeLogical,

@@ -495,8 +495,8 @@ func TestARotationWaitsForItsWebhook(t *testing.T) {
 			"no enabled webhook with deliver=claim",
 		},
 		"of other keys": {
-			func(m *mount, _ *inbox) { m.patch("webhooks/claims", object{"keys": "other"}) },
-			func(m *mount, _ *inbox) { m.patch("webhooks/claims", object{"keys": nil}) },
+			func(m *mount, b *inbox) { m.claimHook(b, object{"keys": "other"}) },
+			func(m *mount, b *inbox) { m.claimHook(b, object{"keys": []any{}}) },
 			"no enabled webhook with deliver=claim",
 		},
 		"gone by 410": {
@@ -562,7 +562,7 @@ func crashWhileHandingOver(t *testing.T, memory *storetest.Memory, v1 string, fa
 	faulty := storetest.NewFaulty(memory)
 	m := newMountOn(t, memory, faulty, clock.NewManual(epoch.Add(50*time.Minute)))
 	m.secret(v1)
-	m.patch("webhooks/claims", object{"url": b.URL})
+	m.patch("webhooks/claims", object{"url": b.URL, "deliver": "claim", "allow_private": true})
 	m.clock.Advance(12 * time.Minute)
 	faulty.Inject(fault)
 	_, _ = m.engineNow().ticker.Tick(t.Context())
@@ -614,10 +614,12 @@ func TestTheLastWebhookThatHandsKeysOverIsMissed(t *testing.T) {
 	const path = "webhooks/claims"
 	hook := object{"url": "https://example.com/in", "deliver": "claim", "roles": "r*"}
 	for what, lose := range map[string]func(m *mount) *answer{
-		"deleted":         func(m *mount) *answer { return m.request(logical.DeleteOperation, path, nil) },
-		"disabled":        func(m *mount) *answer { return m.request(logical.PatchOperation, path, object{"enabled": false}) },
-		"for other roles": func(m *mount) *answer { return m.request(logical.UpdateOperation, path, object{"roles": "other"}) },
-		"without claims":  func(m *mount) *answer { return m.request(logical.PatchOperation, path, object{"deliver": "event"}) },
+		"deleted":  func(m *mount) *answer { return m.request(logical.DeleteOperation, path, nil) },
+		"disabled": func(m *mount) *answer { return m.request(logical.PatchOperation, path, object{"enabled": false}) },
+		"for other roles": func(m *mount) *answer {
+			return m.request(logical.UpdateOperation, path, join2(hook, object{"roles": "other"}))
+		},
+		"without claims": func(m *mount) *answer { return m.request(logical.PatchOperation, path, object{"deliver": "event"}) },
 	} {
 		m := newMount(t)
 		m.write(path, hook)

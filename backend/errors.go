@@ -13,6 +13,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/jobs"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/redact"
 )
 
 // inputError is a caller's mistake. Its text names the field, the fault and what is accepted,
@@ -36,22 +37,22 @@ func missing(format string, args ...any) error {
 
 func noKey(name string) error { return missing("there is no key named %q", name) }
 
-func noRole(name string) error { return missing("there is no role named %q", name) }
+func noRole(name string) error { return missing("there is no role named %s", redact.Quote(name)) }
 
 // respond turns an error into what Vault answers: 400 for a caller's mistake,
 // 403, 404 and 429 where they fit, and a failure of storage as it is, which
-// is never blamed on the caller. No other place does this.
+// is never blamed on the caller. No other place does this. It masks secrets in the texts.
 func respond(err error) (*logical.Response, error) {
 	var input *inputError
 	var refusal *keyring.RuleError
 	var gone *notFound
 	switch {
 	case errors.As(err, &input):
-		return logical.ErrorResponse(input.text), nil
+		return logical.ErrorResponse(redact.Text(input.text)), nil
 	case errors.As(err, &refusal):
-		return logical.ErrorResponse(refusal.Text), nil
+		return logical.ErrorResponse(redact.Text(refusal.Text)), nil
 	case errors.As(err, &gone):
-		return nil, logical.CodedError(http.StatusNotFound, gone.text)
+		return nil, logical.CodedError(http.StatusNotFound, redact.Text(gone.text))
 	case errors.Is(err, lifecycle.ErrNoKey):
 		return nil, logical.CodedError(http.StatusNotFound, "there is no such key")
 	case errors.Is(err, lifecycle.ErrBesideImported):
@@ -77,6 +78,10 @@ func respond(err error) (*logical.Response, error) {
 // of date.
 var errSuperseded = logical.CodedError(http.StatusServiceUnavailable,
 	"another process has taken charge of this mount, or may have: ask again, and another node")
+
+// errWildcardLogin is the answer to a caller whose login name a policy may have taken for a wildcard.
+var errWildcardLogin = logical.CodedError(http.StatusForbidden,
+	"a login whose name is + or ends with * cannot read this key, because policies take such a name for a wildcard: rename the login")
 
 // errNotYours is returned for a leased key that another caller made.
 var errNotYours = errors.New("the key belongs to another caller")

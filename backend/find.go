@@ -47,6 +47,12 @@ func (b *Backend) find(ctx context.Context, c *call, presented string, digest to
 	}
 	imports = imports && token.ImportableForm(presented) == nil
 	code, counted := record.CodeMalformed, false // a token that is not found counts once, however often it is looked up
+	if malformed != nil && imports && c.guess != nil {
+		if err := c.guess(); err != nil {
+			return nil, "", err
+		}
+		counted = true
+	}
 	if malformed == nil {
 		code = record.CodeNotFound
 		if k == nil && imports {

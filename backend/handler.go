@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/redact"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
@@ -36,6 +37,9 @@ type call struct {
 	silent bool
 	// misses replaces Backend.misses as the limit of reads that find nothing, if it is set.
 	misses *missLimiter
+	// guess replaces that limit for tokens that only an import can have, if it is set. It is called
+	// before each is looked up, so that the limit shows no difference between right and wrong guesses.
+	guess func() error
 }
 
 type nullsKey struct{}
@@ -63,7 +67,7 @@ func (b *Backend) handle(h handlerFunc) framework.OperationFunc {
 			if resp == nil {
 				resp = &logical.Response{}
 			}
-			resp.AddWarning(w)
+			resp.AddWarning(redact.Text(w))
 		}
 		return resp, nil
 	}
@@ -95,9 +99,18 @@ func (c *call) cause() (keyring.Cause, error) {
 	actor := cmp.Or(c.req.DisplayName, "unknown")
 	cause := keyring.Cause{Actor: actor, EntityID: c.req.EntityID, Reason: reason, Request: c.req.ID}
 	if cause.EntityID == "" {
-		cause.Accessor = c.req.ClientTokenAccessor
+		cause.Accessor = c.accessor()
 	}
 	return cause, nil
+}
+
+// accessor identifies the token of the request. A batch token has no accessor, so one is derived
+// from the salted hash of the token that Vault passes to plugins.
+func (c *call) accessor() string {
+	if c.req.ClientTokenAccessor != "" || c.req.ClientToken == "" {
+		return c.req.ClientTokenAccessor
+	}
+	return "batch-" + token.Sum(c.req.ClientToken).Hex()[:24]
 }
 
 // caller returns a name for the entity that makes the request, or for its token if there is

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-secure-stdlib/parseutil"
 	"github.com/hashicorp/vault/sdk/framework"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/redact"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 )
 
@@ -63,6 +64,9 @@ func decodeFields(schema map[string]*framework.FieldSchema, raw map[string]any, 
 			value, err := decode(field.Type, raw[name])
 			if err != nil {
 				return nil, badInput("%s must be %s", name, err)
+			}
+			if text, isText := value.(string); isText && name == fieldReason {
+				value = redact.Text(text) // a refusal would delay the revocation of the key that it names
 			}
 			in.values[name] = value
 			if field.Type == framework.TypeKVPairs && keptWhole(raw[name]) {

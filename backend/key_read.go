@@ -72,7 +72,7 @@ func (c *call) versionsAnswer(ctx context.Context, k *keyring.Key, now time.Time
 	for _, v := range slices.Backward(k.Versions) {
 		used := use[v.Number]
 		one := response.Version{
-			Number: v.Number, State: v.StateAt(now).String(), Fingerprint: v.Digest.Fingerprint(), SupersededBy: v.SupersededBy, Reason: v.Reason,
+			Number: v.Number, State: v.StateAt(now).String(), Fingerprint: c.store.Fingerprint(&v), SupersededBy: v.SupersededBy, Reason: v.Reason,
 			Created: v.CreatedTime, Activated: v.ActivatedTime, OverlapEnds: v.OverlapEnds, Until: v.AcceptedUntil, Expires: v.ExpireTime,
 			Ended: v.EndedAt(now), Restorable: v.RestorableEnd(now), Used: used.LastUsed, Uses: int64(min(used.Count, math.MaxInt64)),
 		}

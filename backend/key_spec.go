@@ -7,17 +7,14 @@ import (
 	"errors"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/redact"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
-// maxEchoed is the longest name that an error repeats if it came in a field. A longer one may
-// be an API key that was pasted there; the shortest of these has 43 characters.
-const maxEchoed = 32
-
 func (b *Backend) createError(err error, roleName string) error {
 	if errors.Is(err, lifecycle.ErrNoRole) {
-		if len(roleName) > maxEchoed {
+		if !redact.MayQuote(roleName) {
 			return badInput("role does not exist: create it with roles/<name>")
 		}
 		return badInput("role %q does not exist: create it with roles/%s", roleName, roleName)

@@ -45,14 +45,21 @@ func (h hurried) After(time.Duration) <-chan time.Time {
 	return over
 }
 
-// reportNow is report without the second that each answer takes.
+// reportNow is reportFrom for a new address, whose limit is unused.
 func (m *mount) reportNow(presented string) *answer {
+	m.t.Helper()
+	n := m.arrived.Load()
+	return m.reportFrom(fmt.Sprintf("2001:db8:%x:%x::1", n>>16, n&0xffff), presented)
+}
+
+// reportFrom is report without the second that each answer takes.
+func (m *mount) reportFrom(address, presented string) *answer {
 	m.t.Helper()
 	m.Backend.clock = hurried{m.clock}
 	defer func() { m.Backend.clock = m.clock }()
 	req := m.newRequest(logical.UpdateOperation, "report-leak", object{"tokens": presented, "source": "a scanner"})
 	req.DisplayName, req.EntityID, req.ClientTokenAccessor = "", "", ""
-	req.Connection = &logical.Connection{RemoteAddr: "198.51.100.7"}
+	req.Connection = &logical.Connection{RemoteAddr: address}
 	resp, err := m.HandleRequest(m.t.Context(), req)
 	return m.answer(req, resp, err)
 }

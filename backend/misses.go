@@ -11,6 +11,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/callerlimit"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
 const (
@@ -19,6 +20,10 @@ const (
 	// typing errors cause, and below what slows storage down.
 	missRate  = 1000
 	missBurst = 10_000
+	// guessRate and guessBurst bound how many wrong guesses of imported keys one caller can test
+	// at identify, which is for people: so many a second, and so many at once.
+	guessRate  = 1
+	guessBurst = 100
 	// maxUnknownIDs bounds the ids that are known to belong to no key. Each takes about 100
 	// bytes.
 	maxUnknownIDs = 65_536
@@ -86,5 +91,13 @@ func (b *Backend) admitStranger(c *call) error {
 		return err
 	}
 	b.misses.spend(c.who)
+	c.guess = func() error { return nil } // the request has been counted
 	return nil
+}
+
+// guessable reports whether a pasted token lacks the form of generated keys. It can then only be
+// an imported key, which may be weak.
+func guessable(pasted string) bool {
+	_, err := token.Parse(token.Unwrap(pasted))
+	return err != nil
 }

@@ -53,7 +53,7 @@ func (b *Backend) readCreds(ctx context.Context, c *call) (*logical.Response, er
 	}
 	owner := &keyring.Lease{EntityID: c.req.EntityID, MaxExpireTime: now.Add(b.maxLeaseTTL(r))}
 	if owner.EntityID == "" {
-		owner.Accessor = c.req.ClientTokenAccessor
+		owner.Accessor = c.accessor()
 	}
 	made, err := c.keeper.Create(ctx, lifecycle.Spec{Role: name, Lease: owner, ExpireTime: now.Add(ttl)}, cause)
 	if err != nil {

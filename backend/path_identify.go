@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/redact"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/refusals"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
@@ -51,7 +52,10 @@ and how often and when it was refused. The request does not count as use, and se
 event.
 
 This also works for a mistyped or incomplete API key, and for a deleted version, if the
-id in the API key is intact.`,
+id in the API key is intact.
+
+On a mount with imported keys, a caller can ask about 100 unknown ones at once, and then
+about one a second. Above that, questions about imported keys get status 429.`,
 	}}
 }
 
@@ -62,7 +66,7 @@ func (b *Backend) identify(ctx context.Context, c *call) (*logical.Response, err
 	if err != nil {
 		return nil, err
 	}
-	found, err := b.whose(ctx, c)
+	found, err := b.whoseWithinLimit(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -128,6 +132,26 @@ func (c *call) queryToIdentify() (record.Query, error) {
 	return p.query, nil
 }
 
+// whoseWithinLimit is whose with a limit for guesses of imported keys. Above it, a right guess is
+// refused like a wrong one.
+func (b *Backend) whoseWithinLimit(ctx context.Context, c *call) (identified, error) {
+	imports, err := c.store.HasImports(ctx)
+	if err != nil {
+		return identified{}, err
+	}
+	if guess := c.has(fieldSHA256) || c.has(fieldAPIKey) && guessable(c.text(fieldAPIKey)); !imports || !guess {
+		return b.whose(ctx, c)
+	}
+	if err := b.guesses.check(c.caller()); err != nil {
+		return identified{}, err
+	}
+	found, err := b.whose(ctx, c)
+	if found.key == nil || found.code != "" {
+		b.guesses.Overdraw(c.caller(), b.clock.Now())
+	}
+	return found, err
+}
+
 // whose finds the key that a request is about.
 func (b *Backend) whose(ctx context.Context, c *call) (identified, error) {
 	given := ""
@@ -170,8 +194,8 @@ func (b *Backend) whose(ctx context.Context, c *call) (identified, error) {
 	return identified{}, badInput("one of api_key, sha256, name and key_id is required: what to identify")
 }
 
-// keyNamed returns the key of a name that came in a field. The error does not repeat a long
-// name, which may be an API key that was pasted there.
+// keyNamed returns the key of a name that came in a field. The error does not repeat a
+// name that may be an API key that was pasted there.
 func (c *call) keyNamed(ctx context.Context, name string) (*keyring.Key, error) {
 	if err := checkKeyName(name); err != nil {
 		return nil, err
@@ -180,7 +204,7 @@ func (c *call) keyNamed(ctx context.Context, name string) (*keyring.Key, error) 
 	switch {
 	case err != nil || k != nil:
 		return k, err
-	case len(name) > maxEchoed:
+	case !redact.MayQuote(name):
 		return nil, missing("there is no key of this name; an API key goes into api_key")
 	}
 	return nil, noKey(name)

@@ -3,6 +3,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/url"
@@ -11,6 +12,8 @@ import (
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
 	"golang.org/x/time/rate"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/redact"
 )
 
 const (
@@ -44,7 +47,8 @@ report_leak=true. The leak_response of the role defines the effect, which the re
 does not reveal.
 
 If an IP address sends more than leak_rate unknown API keys in a minute, the response
-has status 429. Then only known API keys were processed: retry the report.`,
+has status 429, and the report may have been processed only in part: retry it. Imported
+API keys count as unknown, so that the limit confirms no guess.`,
 	}}
 }
 
@@ -65,9 +69,18 @@ func (b *Backend) reportLeak(ctx context.Context, c *call) (*logical.Response, e
 	}
 	c.misses, c.who = b.strangersAt(conf.LeakRate), c.stranger()
 	lines := linesOf(c.list(fieldTokens))
-	reported := b.takeReport(ctx, c, lines)
-	if reported != nil && !errors.Is(reported, errTooManyMisses) {
+	for _, field := range []string{fieldSource, fieldURL} { // viewers read them in the incident
+		c.in.Raw[field] = redact.Text(c.text(field))
+	}
+	// Above the limit, generated keys are still dealt with: a flood must not keep them accepted.
+	limited := c.misses.check(c.who)
+	c.guess = func() error { return limited }
+	reported := cmp.Or(b.takeReport(ctx, c, lines), limited)
+	if input := (*inputError)(nil); errors.As(reported, &input) {
 		return nil, reported
+	}
+	if limited == nil {
+		c.chargeGuesses(ctx, lines)
 	}
 	select {
 	case <-answerAt:
@@ -78,6 +91,21 @@ func (b *Backend) reportLeak(ctx context.Context, c *call) (*logical.Response, e
 		return nil, reported
 	}
 	return &logical.Response{Data: map[string]any{"received": countTokens(lines)}}, nil
+}
+
+// chargeGuesses counts each token of a report that may be a guess of an imported key against the limit
+// of the caller, whether it was right or not.
+func (c *call) chargeGuesses(ctx context.Context, lines []string) {
+	if imports, err := c.store.HasImports(ctx); err == nil && !imports {
+		return // none was looked up
+	}
+	for _, line := range lines {
+		for _, presented := range tokensOn(line) {
+			if guessable(presented) {
+				c.misses.Overdraw(c.who, c.misses.clock.Now())
+			}
+		}
+	}
 }
 
 // strangersAt returns the limiter for callers who report leaks. It lets each address cause

@@ -29,7 +29,7 @@ func (b *Backend) pathRotate() []*framework.Path {
 		DisplayAttrs: display("key"),
 		Fields: join(nameFields(), wishFields(), reasonFields(), fields{
 			fieldRequestID: textField("Makes the request idempotent: a second one with the same id within 24 hours does not rotate the key again. " +
-				"1 to 128 of A-Z a-z 0-9 _ . : -."),
+				"Only the same entity, or the same token if it has none, gets the API key again. 1 to 128 of A-Z a-z 0-9 _ . : -."),
 		}),
 		Operations: map[logical.Operation]framework.OperationHandler{
 			logical.UpdateOperation: b.forwarded(b.rotateKey, "Create a new version of a key; the previous one is accepted for the overlap.",
@@ -75,7 +75,11 @@ func (b *Backend) rotateKey(ctx context.Context, c *call) (*logical.Response, er
 				made.Version, stamp(v.PromoteAt)))
 		}
 	}
-	if made.Token == "" {
+	if made.Key.SentByAnother(cause, wish.RequestID) {
+		made.Token = ""
+		c.warn("another caller has sent this request_id, so the key was not rotated again, and its API key is not shown: " +
+			"to get a new one, choose another request_id")
+	} else if made.Token == "" {
 		c.warn("the API key of this version is not stored and cannot be shown again")
 		if _, kept := made.Key.Version(made.Version); !kept {
 			c.warn("the version that this request made has ended and is forgotten")

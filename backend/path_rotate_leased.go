@@ -41,7 +41,7 @@ func (b *Backend) rotateLeased(ctx context.Context, c *call) (*logical.Response,
 		return nil, err
 	}
 	allowed := func(l *keyring.Lease) error {
-		if l.EntityID != "" && l.EntityID == c.req.EntityID || l.EntityID == "" && l.Accessor != "" && l.Accessor == c.req.ClientTokenAccessor {
+		if l.EntityID != "" && l.EntityID == c.req.EntityID || l.EntityID == "" && l.Accessor != "" && l.Accessor == c.accessor() {
 			return nil
 		}
 		return errNotYours

@@ -5,6 +5,7 @@ package backend
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/vault/sdk/framework"
@@ -46,6 +47,9 @@ refresh_interval of the role.`,
 }
 
 func (b *Backend) readStaticCreds(ctx context.Context, c *call) (*logical.Response, error) {
+	if err := b.checkLogin(c); err != nil {
+		return nil, err
+	}
 	k, err := c.key(ctx)
 	if err != nil {
 		return nil, err
@@ -78,6 +82,25 @@ func (b *Backend) readStaticCreds(ctx context.Context, c *call) (*logical.Respon
 	putTime(data, fieldNextRotation, r.PlannedRotation(k, now))
 	c.warnClosed(k, r.Policy())
 	return &logical.Response{Data: data}, nil
+}
+
+// checkLogin refuses a caller with a login name that is a wildcard for the name of the key, such as
+// gl* for globex. Before Vault 2.0.1 and OpenBao 2.6.0, a policy with an identity template grants such
+// a login every key that matches.
+func (b *Backend) checkLogin(c *call) error {
+	if c.req.EntityID == "" {
+		return nil
+	}
+	entity, err := b.System().EntityInfo(c.req.EntityID)
+	if err != nil {
+		return fmt.Errorf("read the caller's entity: %w", err)
+	}
+	for _, alias := range entity.GetAliases() {
+		if prefix, glob := strings.CutSuffix(alias.GetName(), "*"); alias.GetName() == "+" || glob && strings.HasPrefix(c.text(fieldName), prefix) {
+			return errWildcardLogin
+		}
+	}
+	return nil
 }
 
 // endedBecause returns a text that says how the key lost its active version.

@@ -113,7 +113,10 @@ func (b *Backend) pathWebhooks() []*framework.Path {
 Webhooks 1.0.0.
 
 Events are delivered at least once, in order for each key, with retries for three days.
-If the receiver responds with 410, or fails for a long time, the webhook is disabled.`,
+If the receiver responds with 410, or fails for a long time, the webhook is disabled.
+
+A change of the url or the filters of a webhook with deliver=claim must repeat deliver, and
+allow_private if that is true. Any change to another host must repeat allow_private=true, too.`,
 		},
 	}
 }
@@ -154,11 +157,15 @@ func (b *Backend) writeWebhook(ctx context.Context, c *call) (*logical.Response,
 	}
 	made := ""
 	_, err = c.hooks.Update(ctx, name, func(h *webhook.Hook) error {
+		was := *h // changeWebhook replaces the filters, and does not change them in place
 		var err error
 		if made, err = b.changeWebhook(c, h); err != nil {
 			return err
 		}
 		if err := h.Validate(); err != nil {
+			return err
+		}
+		if err := c.checkNamedAgain(&was, h); err != nil {
 			return err
 		}
 		return c.store.MarkHooks(ctx) // the mark has to be stored before the first webhook, and only for a valid one
@@ -177,6 +184,24 @@ func (b *Backend) writeWebhook(ctx context.Context, c *call) (*logical.Response,
 	return &logical.Response{Data: map[string]any{fieldSecret: made}}, nil
 }
 
+// checkNamedAgain refuses a change that puts deliver=claim or allow_private=true to a new use without
+// naming them. Vault's policies see only the fields of a request, so such a change would bypass them.
+func (c *call) checkNamedAgain(before, after *webhook.Hook) error {
+	redirects := after.Redirects(before)
+	var absent []string
+	if redirects && !c.has(fieldDeliver) {
+		absent = append(absent, "deliver=claim")
+	}
+	if after.AllowPrivate && !c.has(fieldAllowPrivate) && (redirects || after.Host() != before.Host()) {
+		absent = append(absent, "allow_private=true")
+	}
+	if len(absent) == 0 {
+		return nil
+	}
+	return badInput("this changes where webhook %q sends its messages, or for which keys: add %s to the request, so that Vault can check it "+
+		"against your policy", after.Name, strings.Join(absent, " and "))
+}
+
 // changeWebhook sets the fields of a hook that the request gives. If the hook has no secret, it
 // makes one and returns it, also if Vault repeats the request.
 func (b *Backend) changeWebhook(c *call, h *webhook.Hook) (made string, err error) {
@@ -189,7 +214,7 @@ func (b *Backend) changeWebhook(c *call, h *webhook.Hook) (made string, err erro
 			*list = c.list(field)
 		}
 	}
-	if given(fieldEvents) && len(h.Events) == 0 || len(h.Events) == 0 {
+	if len(h.Events) == 0 {
 		h.Events = []string{"*"}
 	}
 	if given(fieldHookMetadata) {

@@ -448,6 +448,23 @@ func factsOf(t *testing.T, said object, counted bool) object {
 	return facts
 }
 
+// withoutImportedFingerprints removes the fingerprints of imported versions from answers about one key. Up to
+// 414e115a they were a part of the SHA-256, from which weak keys could be guessed.
+func (w *cutWorld) withoutImportedFingerprints(answers ...object) {
+	w.t.Helper()
+	k, err := w.engineNow().store.KeyByName(w.t.Context(), text(w.t, answers[0][fieldName]))
+	if err != nil || k == nil {
+		w.t.Fatalf("read the key %v: %v", answers[0][fieldName], err)
+	}
+	for _, answer := range answers {
+		for _, shown := range versions(w.t, answer) {
+			if v, _ := k.Version(number(w.t, shown[fieldVersion])); v.Imported {
+				delete(shown, "fingerprint")
+			}
+		}
+	}
+}
+
 // withoutNetworks removes the client networks from an answer of usage/:name. 433cc90 did not know them.
 func withoutNetworks(t *testing.T, use object) {
 	t.Helper()
@@ -513,6 +530,9 @@ func TestStateOfEveryRelease(t *testing.T) {
 				}
 				if strings.HasPrefix(path, "usage/") && slices.Contains(withoutClientNetworks, name) {
 					withoutNetworks(t, now[path])
+				}
+				if strings.HasPrefix(path, "keys/") && want["imported"] == true {
+					w.withoutImportedFingerprints(want, now[path])
 				}
 				for field, value := range want {
 					if field == "scan_pattern" {

@@ -54,6 +54,9 @@ func (l *Limits) Left(caller string, now time.Time) bool { return l.of(caller).T
 // Spend uses one of the limit of a caller, and reports whether that was left.
 func (l *Limits) Spend(caller string, now time.Time) bool { return l.of(caller).AllowN(now, 1) }
 
+// Overdraw uses one of the limit of a caller, even if none is left. The caller then waits longer.
+func (l *Limits) Overdraw(caller string, now time.Time) { l.of(caller).ReserveN(now, 1) }
+
 func (l *Limits) of(caller string) *rate.Limiter {
 	if known, ok := l.callers.Get(caller); ok {
 		return known

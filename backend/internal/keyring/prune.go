@@ -140,7 +140,7 @@ func (k *Key) size() int {
 	}
 	for _, requests := range [][]Request{k.Requests, k.Attempts} {
 		for i := range requests {
-			n += requestOverhead + textSize([]string{requests[i].ID, requests[i].Attempt}) + extraSize(requests[i].Extra)
+			n += requestOverhead + textSize([]string{requests[i].ID, requests[i].Attempt, requests[i].Caller}) + extraSize(requests[i].Extra)
 		}
 	}
 	for i := range k.Jobs {

@@ -3,6 +3,7 @@
 package keyring
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -33,6 +34,9 @@ type Request struct {
 	Attempt string `json:"request,omitempty"`
 	// Parameters is a digest of the other parameters. A repetition by the caller has the same ones.
 	Parameters string `json:"parameters,omitempty"`
+	// Caller is the entity that has sent the request_id, or the accessor of its token. Older plugins
+	// did not store it.
+	Caller string `json:"caller,omitempty"`
 	// Version is the one that the request made or was about, or 0 if there is none.
 	Version int `json:"version,omitempty"`
 	// Retired are the versions that it ended at once.
@@ -64,6 +68,15 @@ func (k *Key) FindEarlier(vaultID, requestID string, now time.Time) (Request, bo
 	return Request{}, false
 }
 
+// SentByAnother reports whether the request with this request_id came from another caller than that
+// of c, who must then not get the token that it has made.
+func (k *Key) SentByAnother(c Cause, requestID string) bool {
+	return slices.ContainsFunc(k.Requests, func(r Request) bool {
+		v, _ := k.Version(r.Version)
+		return r.ID == requestID && cmp.Or(r.Caller, v.CreatedByID) != cmp.Or(c.EntityID, c.Accessor)
+	})
+}
+
 // Remember returns a copy of k in which the result r of a request is stored, so that a
 // repetition of the request changes nothing. A repetition is recognised by Vault's id, which is
 // in c, or by the request_id of the caller, which is in r; either may be empty. before is the
@@ -74,13 +87,14 @@ func (k *Key) Remember(c Cause, before *Key, r Request) *Key {
 		n.Requests = slices.DeleteFunc(n.Requests, func(old Request) bool {
 			return old.ID == r.ID || !r.Time.Before(old.Time.Add(RequestLife))
 		})
+		r.Caller = cmp.Or(c.EntityID, c.Accessor)
 		n.Requests = append(n.Requests, r)
 		n.Requests = slices.Delete(n.Requests, 0, max(0, len(n.Requests)-RequestLimit))
 	}
 	if c.Request != "" {
 		v, _ := n.Version(r.Version)
 		isNew := before == nil || r.Version > before.Latest()
-		r.ID, r.Attempt, r.Parameters = "", c.Request, ""
+		r.ID, r.Attempt, r.Parameters, r.Caller = "", c.Request, "", ""
 		r.Unkept = isNew && r.Version > 0 && !v.Imported && len(v.Sealed)+len(v.Handover) == 0
 		n.Attempts = slices.DeleteFunc(n.Attempts, func(old Request) bool { return !r.Time.Before(old.Time.Add(AttemptLife)) })
 		n.Attempts = append(n.Attempts, r)

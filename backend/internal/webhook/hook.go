@@ -17,6 +17,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/claim"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/jsonkeep"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/redact"
 )
 
 // Schema is the major version of the stored form of a Hook.
@@ -161,7 +162,7 @@ func (h *Hook) Validate() error {
 	}
 	for _, g := range h.Events {
 		if !slices.ContainsFunc(Types, func(t string) bool { return glob.Glob(g, t) }) {
-			return inputError("events: %q matches no event; there are %s", g, strings.Join(Types, ", "))
+			return inputError("events: %s matches no event; there are %s", redact.Quote(g), strings.Join(Types, ", "))
 		}
 	}
 	return checkMetadata(h.Metadata)
@@ -180,7 +181,7 @@ func checkGlobs(field string, globs []string) error {
 			return inputError("%s: each must be 1 to %d of A-Z, a-z, 0-9, _, ., :, - and *, number %d is not", field, maxGlob, i+1)
 		}
 		if seen[g] {
-			return inputError("%s: %q stands there twice", field, g)
+			return inputError("%s: %s stands there twice", field, redact.Quote(g))
 		}
 		seen[g] = true
 	}
@@ -250,6 +251,26 @@ func checkHost(host string, allowPrivate bool) error {
 		return inputError("url must not lead to localhost without allow_private")
 	}
 	return nil
+}
+
+// Redirects reports whether h, a changed copy of before, delivers claim codes to another URL or for
+// other keys than before did.
+func (h *Hook) Redirects(before *Hook) bool {
+	claims := func(h *Hook) bool { return h.Deliver == DeliverClaim && matches(h.Events, EventClaimed) }
+	if h.Deliver == DeliverClaim && h.URL != before.URL { // codes that wait are sent whatever Events has become
+		return true
+	}
+	return claims(h) && (!claims(before) || !slices.Equal(h.Roles, before.Roles) || !slices.Equal(h.Keys, before.Keys) ||
+		!maps.Equal(h.Metadata, before.Metadata))
+}
+
+// Host returns the host of the hook's URL, without its port.
+func (h *Hook) Host() string {
+	u, err := url.Parse(h.URL)
+	if err != nil {
+		return ""
+	}
+	return u.Hostname()
 }
 
 // Wants reports whether an event matches the filters of the hook.
