@@ -34,7 +34,8 @@ token. Counters start at 0 when the plugin starts. On the command line, use vaul
 func (b *Backend) readMetrics(ctx context.Context, c *call) (*logical.Response, error) {
 	var text bytes.Buffer
 	incomplete, err := b.metrics.Write(ctx, &text, metrics.Sources{
-		Rollovers: openRollovers{c.engine}, Incidents: c.incidentCounts, Outbox: c.outboxDepths, Verifiers: c.verifiers.Live, Caches: c.store.CacheUse,
+		Roles: c.store.Roles, Rollovers: openRollovers{c.engine}, Incidents: c.incidentCounts,
+		Outbox: c.outboxDepths, Verifiers: c.verifiers.Live, Caches: c.store.CacheUse,
 	})
 	if err != nil {
 		return nil, err

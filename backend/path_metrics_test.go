@@ -26,6 +26,16 @@ func TestIdentifyCountsNoVerification(t *testing.T) {
 	}
 }
 
+func TestTheSeriesOfStoredRolesBeginAtZeroAfterAStart(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.role(nil)
+	m.key("acme", nil)
+	m.clock.Advance(time.Minute)
+	m.reopen().shows(`apikeys_verifications_total{code="COMPROMISED",role="r"} 0`, `apikeys_reported_refusals_total{code="COMPROMISED",role="r"} 0`,
+		`apikeys_start_time_seconds 1.76757126e+09`)
+}
+
 func TestMetricsTellWhatAMountDid(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)

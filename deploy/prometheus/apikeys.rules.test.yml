@@ -322,6 +322,27 @@ tests:
               description: Somebody presents a version that leaked. It is refused; whoever has it may have more.
               runbook_url: https://github.com/vault-apikeys/vault-plugin-secrets-apikeys/blob/main/docs/how-to/monitor-with-prometheus.md#apikeyscompromisedkeyused
 
+  - name: a leaked key is used once before a restart, and once before the first scrape after it
+    interval: 1m
+    input_series:
+      - series: apikeys_start_time_seconds{job="apikeys",instance="v",mount="m"}
+        values: 0x39 2390x30
+      - series: apikeys_verifications_total{job="apikeys",instance="v",mount="m",role="r",code="COMPROMISED"}
+        values: 0x10 1x60
+      - series: apikeys_verifications_total{job="apikeys",instance="v",mount="m",role="quiet",code="COMPROMISED"}
+        values: 0x70
+    alert_rule_test:
+      - {eval_time: 38m, alertname: ApikeysCompromisedKeyUsed}
+      - eval_time: 42m
+        alertname: ApikeysCompromisedKeyUsed
+        exp_alerts:
+          - exp_labels: {severity: critical, job: apikeys, instance: v, mount: m, role: r}
+            exp_annotations:
+              summary: A compromised key of role r is being used
+              description: Somebody presents a version that leaked. It is refused; whoever has it may have more.
+              runbook_url: https://github.com/vault-apikeys/vault-plugin-secrets-apikeys/blob/main/docs/how-to/monitor-with-prometheus.md#apikeyscompromisedkeyused
+      - {eval_time: 55m, alertname: ApikeysCompromisedKeyUsed}
+
   - name: clients are refused, and somebody guesses
     interval: 1m
     input_series:

@@ -136,6 +136,12 @@ groups:
             apikeys_reported_refusals_total{code="COMPROMISED"}
             unless last_over_time(apikeys_reported_refusals_total{code="COMPROMISED"}[1d] offset 10m)
           ) > 0
+          or
+          # A count from before the first scrape after a restart can equal the last one before it.
+          sum by (job, instance, mount, role) (
+            (apikeys_verifications_total{code="COMPROMISED"} > 0 or apikeys_reported_refusals_total{code="COMPROMISED"} > 0)
+            and on (job, instance, mount) time() - apikeys_start_time_seconds < 600
+          )
         labels:
           severity: critical
         annotations:

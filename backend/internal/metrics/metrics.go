@@ -44,6 +44,8 @@ type Metrics struct {
 	// roles is replaced, never changed, so that it is read without a lock.
 	roles   atomic.Pointer[map[string]*roleCounters]
 	rolesMu sync.Mutex
+	// listed is set once the stored roles have their series.
+	listed atomic.Bool
 	// unknown counts the verifications that belong to no role.
 	unknown [codeCount]prometheus.Counter
 
@@ -100,10 +102,12 @@ func New(c clock.Clock, version, commit string) *Metrics {
 		Name: prefix + "build_info", Help: "Always 1, with the build of the plugin that answers.",
 	}, []string{"version", "commit"})
 	build.WithLabelValues(version, commit).Set(1)
+	started := gauge("start_time_seconds", "When the plugin started for this mount, and so when its counters began at 0.")
+	started.Set(unix(c.Now()))
 	m.registry.MustRegister(
 		m.rotations, m.verifications, m.reported, m.transitions, m.expiring,
 		m.ticks, m.tickDuration, m.tickLag, m.tickKeys, m.tickDamaged, m.tickLast,
-		m.syncs, m.lookups, build, gauges{m},
+		m.syncs, m.lookups, build, started, gauges{m},
 	)
 	// Series begin with 0 and not with the first count, so that Prometheus sees the first increase.
 	m.roles.Store(&map[string]*roleCounters{})

@@ -25,8 +25,10 @@ const ContentType = "text/plain; version=0.0.4; charset=utf-8"
 const maxHooks = 1000
 
 // Sources are functions that return what is under way at a scrape. Those that are nil are left
-// out. Only Rollovers and Incidents may read storage.
+// out. Only Roles, Rollovers and Incidents may read storage.
 type Sources struct {
+	// Roles returns the names of the stored roles. It is called until it has succeeded once.
+	Roles     func(ctx context.Context) ([]string, error)
 	Rollovers Rollovers
 	// Incidents returns how many incidents are in each state.
 	Incidents func(ctx context.Context) (map[string]int, error)
@@ -38,11 +40,11 @@ type Sources struct {
 	Caches func() []store.CacheUse
 }
 
-// Write writes all metrics. If the rollovers or the incidents cannot be read, it leaves them
-// out and returns the reason as incomplete.
+// Write writes all metrics. If the roles, the rollovers or the incidents cannot be read, it leaves
+// them out and returns the reason as incomplete.
 func (m *Metrics) Write(ctx context.Context, w io.Writer, s Sources) (incomplete, err error) {
 	m.sources.Store(&s)
-	incomplete = errors.Join(m.judgeRollovers(ctx, s.Rollovers), m.countIncidents(ctx, s.Incidents))
+	incomplete = errors.Join(m.beginRoles(ctx, s.Roles), m.judgeRollovers(ctx, s.Rollovers), m.countIncidents(ctx, s.Incidents))
 	families, err := m.gather()
 	if err != nil {
 		return incomplete, fmt.Errorf("gather the metrics: %w", err)
@@ -54,6 +56,20 @@ func (m *Metrics) Write(ctx context.Context, w io.Writer, s Sources) (incomplete
 		}
 	}
 	return incomplete, nil
+}
+
+// beginRoles begins the series of the stored roles at 0. Prometheus sees no increase in a series that
+// appears with its first count.
+func (m *Metrics) beginRoles(ctx context.Context, list func(ctx context.Context) ([]string, error)) error {
+	if list == nil || m.listed.Load() {
+		return nil
+	}
+	names, err := list(ctx)
+	for _, name := range names {
+		m.role(name)
+	}
+	m.listed.Store(err == nil)
+	return err
 }
 
 // countIncidents sets open to what count returns.
