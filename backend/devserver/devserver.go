@@ -51,6 +51,7 @@ type Server struct {
 	Token string // the only token, which may do everything
 
 	mount   string
+	logger  hclog.Logger
 	started time.Time
 	engine  logical.Backend
 	storage logical.Storage
@@ -64,17 +65,14 @@ func Start(ctx context.Context, opts Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{
-		Addr: "http://" + listener.Addr().String(), Token: "dev-" + rand.Text(),
-		mount: cmp.Or(strings.Trim(opts.Mount, "/"), "apikeys"), started: time.Now(),
-		storage: &logical.InmemStorage{}, stopped: make(chan struct{}),
-	}
-	if err := s.startEngine(ctx, opts.Logger); err != nil {
+	s, err := New(ctx, opts)
+	if err != nil {
 		_ = listener.Close()
-		return nil, fmt.Errorf("start the engine: %w", err)
+		return nil, err
 	}
+	s.Addr, s.stopped = "http://"+listener.Addr().String(), make(chan struct{})
 	ctx, s.stop = context.WithCancel(ctx)
-	web := &http.Server{Handler: http.HandlerFunc(s.serve), ReadHeaderTimeout: time.Minute}
+	web := &http.Server{Handler: s, ReadHeaderTimeout: time.Minute}
 	go func() { _ = web.Serve(listener) }() // ends when web is closed
 	go func() {
 		defer close(s.stopped)
@@ -85,15 +83,49 @@ func Start(ctx context.Context, opts Options) (*Server, error) {
 	return s, nil
 }
 
+// New starts an empty engine that has no address and no timer: its caller sends requests to
+// ServeHTTP, and calls Tick. In a test of package testing/synctest, it follows that test's clock.
+func New(ctx context.Context, opts Options) (*Server, error) {
+	s := &Server{
+		Token: "dev-" + rand.Text(), mount: cmp.Or(strings.Trim(opts.Mount, "/"), "apikeys"), logger: cmp.Or(opts.Logger, hclog.NewNullLogger()),
+		started: time.Now(), storage: &logical.InmemStorage{},
+	}
+	if err := s.startEngine(ctx); err != nil {
+		return nil, fmt.Errorf("start the engine: %w", err)
+	}
+	return s, nil
+}
+
+// ServeHTTP answers a request to Vault's HTTP API.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.serve(w, r) }
+
+// Tick wakes the work of each minute, and does not wait for it.
+func (s *Server) Tick(ctx context.Context) {
+	req := logical.RollbackRequest("")
+	req.Storage = s.storage
+	_, _ = s.engine.HandleRequest(ctx, req) // the engine logs its errors
+}
+
+// Restart stops the engine of a server from New, and starts it again with what it has stored. No
+// request may be under way.
+func (s *Server) Restart(ctx context.Context) error {
+	s.engine.Cleanup(ctx)
+	return s.startEngine(ctx)
+}
+
 // Close stops the server, and deletes all that it knew.
 func (s *Server) Close() {
+	if s.stop == nil {
+		s.engine.Cleanup(context.Background())
+		return
+	}
 	s.stop()
 	<-s.stopped
 }
 
-func (s *Server) startEngine(ctx context.Context, logger hclog.Logger) (err error) {
+func (s *Server) startEngine(ctx context.Context) (err error) {
 	s.engine, err = backend.Factory(ctx, &logical.BackendConfig{
-		StorageView: s.storage, Logger: cmp.Or(logger, hclog.NewNullLogger()),
+		StorageView: s.storage, Logger: s.logger,
 		System: logical.StaticSystemView{
 			DefaultLeaseTTLVal: leaseTTL, MaxLeaseTTLVal: leaseTTL, PluginEnvironment: &logical.PluginEnvironment{VaultVersion: version},
 		},
@@ -113,9 +145,7 @@ func (s *Server) tick(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-minute.C:
-			req := logical.RollbackRequest("")
-			req.Storage = s.storage
-			_, _ = s.engine.HandleRequest(ctx, req) // the engine logs its errors
+			s.Tick(ctx)
 		}
 	}
 }
