@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
 )
@@ -68,25 +69,22 @@ func TestTheCommandsForPeople(t *testing.T) {
 	// A client still uses a retired version: why names a command that helps, and the
 	// command works.
 	name := "partner-7-sohne"
-	m.rotate(name, "overlap_period", 0)
+	m.rotate(name, "overlap_period", 1)
+	time.Sleep(time.Second)
 	m.rejects("RETIRED", imported[7])
 	says(0, "", "extend/"+name+" version=1 overlap_period=24h", "why", name)
 	m.write("extend/"+name, fields("version", 1, "overlap_period", "24h"))
 	m.accepts(imported[7])
 	says(3, "", "never rotate automatically", "doctor")
 
-	// Another one is refused for its address: doctor finds it, and its command helps.
+	// Another one is refused for its address: why names it, and the key shows the limit.
 	other := "partner-9-sohne"
 	m.write("keys/"+other, fields("bound_cidrs", "10.0.0.0/8"))
 	ask := fields("api_key", imported[9], "source_ip", "192.0.2.7")
 	if answer := m.write("verify", ask); answer["code"] != "FORBIDDEN_SOURCE" {
 		t.Errorf("from elsewhere it is %v", answer)
 	}
-	says(3, "", "    vault write "+m.path+"/keys/"+other+" bound_cidrs=10.0.0.0/8,192.0.2.7\n", "doctor")
-	m.write("keys/"+other, fields("bound_cidrs", "10.0.0.0/8,192.0.2.7"))
-	if answer := m.write("verify", ask); answer["code"] != "VALID" {
-		t.Errorf("after the command of doctor it is %v", answer)
-	}
+	says(0, "", "refused from 192.0.2.7, which is outside the bound_cidrs of the key", "why", other)
 	says(0, "", name, "keys", "-role=partner", "-sort=age")
 
 	// A log with keys of two customers was public.

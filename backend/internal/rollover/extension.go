@@ -12,11 +12,11 @@ import (
 const moreTime = 24 * time.Hour
 
 // Extension returns the overlap_period with which extend accepts an old version for a day longer,
-// or for as long as the role allows. It is zero if extend would refuse it, or if the version has
-// leaked: nobody should use that for longer.
+// or for as long as the role allows. It is zero if extend would refuse it, if a person has ended
+// the version, or if it is tainted. Whatever proposes to accept a version for longer asks here.
 func Extension(k *keyring.Key, p keyring.Policy, s Suspects, number int, now time.Time) time.Duration {
 	v, ok := k.Version(number)
-	if _, leaked := s.Leaked(&v); !ok || leaked {
+	if _, tainted := s.Tainted(k, &v); !ok || tainted || !v.Lapsed() {
 		return 0
 	}
 	now = k.Now(now)

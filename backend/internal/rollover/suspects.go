@@ -19,3 +19,17 @@ func (s Suspects) Leaked(v *keyring.Version) (mark string, leaked bool) {
 	}
 	return "", false // v.Incident may be the one that has made the version
 }
+
+// Tainted reports whether v may never be proposed again: it, or a version at least as new, has leaked.
+// Whoever has found that one may have found v beside it. The active version answers for itself.
+func (s Suspects) Tainted(k *keyring.Key, v *keyring.Version) (mark string, tainted bool) {
+	if mark, leaked := s.Leaked(v); leaked || v.Number == 0 || v.State == keyring.StateActive {
+		return mark, leaked
+	}
+	for i := range k.Versions {
+		if mark, leaked := s.Leaked(&k.Versions[i]); leaked && k.Versions[i].Number > v.Number {
+			return mark, true
+		}
+	}
+	return "", false
+}

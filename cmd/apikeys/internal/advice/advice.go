@@ -48,13 +48,8 @@ type Advisor struct {
 	instead string
 	// ending is the field Ending of the report.
 	ending []Finding
-	// leaked says by role which of its keys has leaked, if an incident about that is open.
-	leaked map[string]string
 	// unread is the field Unread of the report.
 	unread int
-	// widened has the fields of roles that a command in the report makes longer. It is nil if there is
-	// no report.
-	widened map[string]bool
 	// imported is the number of clients of each role that still have their imported key, as far as
 	// the keys were read.
 	imported map[string]int

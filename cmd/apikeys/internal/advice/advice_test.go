@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/advice/advicetest"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
 )
 
@@ -71,23 +72,23 @@ func TestExplainNamesTheCauseAndTheCommand(t *testing.T) {
 		"left behind":         {refused("RETIRED", engine.Refusal{Version: 1, Remedy: helps(engine.Extend)}), key, nil, "still uses version 1, which has ended at 2026-01-05 11:00", "extend/acme version=1 overlap_period=24h"},
 		"perhaps left behind": {refused("RETIRED", engine.Refusal{Version: 1, Unsure: true, Remedy: helps(engine.HandOver)}), key, nil, "this one may have switched already", "apikeys handover acme"},
 		"disabled": {engine.Identity{Code: "DISABLED", Remedy: helps(engine.Enable), Decision: alice}, &off, nil,
-			"acme is refused because it is disabled (by userpass-alice at 2026-01-05 11:00: unpaid invoice). If they agree, this accepts it again.", "vault write apikeys/keys/acme enabled=true"},
-		"by its role": {engine.Identity{Code: "DISABLED", Remedy: helps(engine.Enable)}, key, nil, "its role partner is disabled, like all keys of the role.", "vault read apikeys/roles/partner"},
+			"acme is refused because it has enabled=false (by userpass-alice at 2026-01-05 11:00: unpaid invoice).", "vault read apikeys/history/acme"},
+		"by its role": {engine.Identity{Code: "DISABLED", Remedy: helps(engine.Enable)}, key, nil, "its role partner has enabled=false, like all keys of the role.", "vault read apikeys/roles/partner"},
 		"by both": {engine.Identity{Code: "DISABLED", Remedy: helps(engine.Enable), Decision: engine.Decision{By: "bob", Reason: "unpaid", RoleBy: "alice", RoleReason: "log was public"},
-			Refusals: map[string]engine.Refusal{"DISABLED": {By: []string{engine.ByKey, engine.ByRole}}}}, &off, nil, ": unpaid), and so is its role partner (by alice", "vault write apikeys/keys/acme enabled=true"},
-		"over": {engine.Identity{Code: "EXPIRED", Remedy: helps(engine.Prolong), Decision: alice}, key, nil, "expired at 2026-01-05 11:00 (by userpass-alice", "expire_time=2026-02-05"},
+			Refusals: map[string]engine.Refusal{"DISABLED": {By: []string{engine.ByKey, engine.ByRole}}}}, &off, nil, ": unpaid), and so has its role partner (by alice", "vault read apikeys/history/acme"},
+		"over": {engine.Identity{Code: "EXPIRED", Remedy: helps(engine.Prolong), Decision: alice}, key, nil, "its expire_time was 2026-01-05 11:00 (by userpass-alice", "vault read apikeys/history/acme"},
 		"leaked": {refused("COMPROMISED", engine.Refusal{Version: 1, Remedy: engine.Remedy{Help: engine.HandOver, Incident: "log"}}), key, nil,
 			"ended because it has leaked: those of a third party, or of the client", "apikeys handover acme"},
 		"leaked, and replaced": {refused("COMPROMISED", engine.Refusal{Version: 1, Remedy: engine.Remedy{Help: engine.Investigate, Incident: "log"}}), key, nil,
 			"Its client uses the new one, so a third party may have it", "apikeys incident show log"},
 		"leaked, undecided": {refused("FORBIDDEN_SOURCE", engine.Refusal{Version: 1, Remedy: engine.Remedy{Help: engine.Investigate, Incident: "log"}}), key, nil,
-			"version 1 of acme, which is reported as leaked (incident log), and are refused with FORBIDDEN_SOURCE. This shows", "apikeys incident show log"},
+			"version 1 of acme, which is reported as leaked (incident log), and are refused with FORBIDDEN_SOURCE. It was", "apikeys incident show log"},
 		"leaked, in its overlap": {refused("FORBIDDEN_SOURCE", engine.Refusal{Version: 1, Remedy: engine.Remedy{Help: engine.HandOver, Incident: "log"}}), key, nil,
 			"reported as leaked (incident log)", "apikeys handover acme"},
-		"nothing left":       {engine.Identity{Code: "REVOKED", Version: 2, Remedy: helps(engine.Rotate), Decision: alice}, key, nil, "version 2, which was revoked (by userpass-alice", "vault write -force apikeys/rotate/acme"},
-		"ended on purpose":   {engine.Identity{Code: "REVOKED", Version: 2, Remedy: helps(engine.Rotate), Decision: alice}, key, nil, "If the client should still have access, ", "vault write -force apikeys/rotate/acme"},
-		"an unknown address": {refused("FORBIDDEN_SOURCE", engine.Refusal{Version: 2, Remedy: helps(engine.Allow)}), key, nil, "The access log of its gateway has the address", "vault read apikeys/usage/acme"},
-		"an unknown scope":   {refused("INSUFFICIENT_SCOPE", engine.Refusal{Version: 2, Remedy: helps(engine.Allow)}), key, nil, "The response to its client names the scope", "vault read apikeys/usage/acme"},
+		"nothing left":       {engine.Identity{Code: "REVOKED", Version: 2, Remedy: helps(engine.Rotate), Decision: alice}, key, nil, "version 2, which was revoked (by userpass-alice", "vault read apikeys/history/acme"},
+		"too old":            {engine.Identity{Code: "EXPIRED", Version: 2, Remedy: helps(engine.Rotate)}, key, nil, "If the client should still have access, ", "vault write -force apikeys/rotate/acme"},
+		"an unknown address": {refused("FORBIDDEN_SOURCE", engine.Refusal{Version: 2, Remedy: helps(engine.Allow)}), key, nil, "The access log of its gateway has the address", "vault read apikeys/keys/acme"},
+		"an unknown scope":   {refused("INSUFFICIENT_SCOPE", engine.Refusal{Version: 2, Remedy: helps(engine.Allow)}), key, nil, "a scope that the response to its client names", "vault read apikeys/keys/acme"},
 		// Commit 433cc90 answers no help, and no time since which refusals are known.
 		"older, refused":     {engine.Identity{Code: "DISABLED"}, &off, nil, "It is unknown whether its client needs help", ""},
 		"older, left behind": {engine.Identity{Code: "VALID", Current: 2, Refusals: map[string]engine.Refusal{"RETIRED": {Count: 1, Last: now}}}, key, nil, "was refused with RETIRED. It was refused once, at 2026-01-05 12:00. It is unknown whether its client needs help", ""},
@@ -96,7 +97,7 @@ func TestExplainNamesTheCauseAndTheCommand(t *testing.T) {
 		tt.id.Name = "acme"
 		a := &Advisor{Commands: Commands{Mount: "apikeys"}, Now: func() time.Time { return now }}
 		all := a.Explain(t.Context(), &tt.id, tt.key, tt.rollover)
-		if len(all) != 1 || !strings.Contains(all[0].Text, tt.text) || !strings.Contains(all[0].Command, tt.command) || (tt.command == "") != (all[0].Command == "") {
+		if len(all) != 1 || !advicetest.Allowed(all[0].Command) || !strings.Contains(all[0].Text, tt.text) || !strings.Contains(all[0].Command, tt.command) || (tt.command == "") != (all[0].Command == "") {
 			t.Errorf("%s: %+v, want %q and %q", name, all, tt.text, tt.command)
 		}
 	}

@@ -79,33 +79,18 @@ func undecided(ctx context.Context, a *Advisor) ([]Finding, error) {
 			f.Urgency, f.Text = Soon, fmt.Sprintf("Incident %s waits for a decision, but its keys were ended by incident %s. This closes it.", id, by)
 			f.Command = a.Commands.NextSteps(whole)[0].Command
 		}
-		for _, k := range whole.Affected {
-			a.leaked[k.Role] = leakedKey(k.Name, id)
-		}
 		found = append(found, f)
 	}
 	return found, nil
 }
 
-// leakedKey says that a key of a disabled role may be the reason why it is.
-func leakedKey(name, incident string) string {
-	return fmt.Sprintf(" %s is reported as leaked (incident %s): decide that before you enable the role.", name, incident)
-}
-
-// disabledRole returns a finding about a role of which these clients are refused. If one of its keys is
-// reported as leaked, the finding does not advise to enable the role.
+// disabledRole returns a finding about a role of which these clients are refused.
 func (a *Advisor) disabledRole(urgency Urgency, role string, d *engine.Decision, clients []string) Finding {
-	text, command := fmt.Sprintf("All keys of the role %s are refused because it is disabled%s.", role, by(d)), a.Commands.Write("roles/"+role, "enabled=true")
+	text := fmt.Sprintf("All keys of the role %s are refused because it has enabled=false%s.", role, by(d))
 	if len(clients) > 0 {
 		text += fmt.Sprintf(" Among their clients are %s.", some(clients))
 	}
-	switch leaked := a.leaked[role]; {
-	case leaked != "":
-		text, command = text+leaked, a.Commands.Read("roles/"+role)
-	case d.By != "":
-		text += " If they agree, this accepts them again."
-	}
-	return Finding{Urgency: urgency, Advice: Advice{Text: text, Command: command}}
+	return Finding{Urgency: urgency, Advice: Advice{Text: text, Command: a.Commands.Read("roles/" + role)}}
 }
 
 func still(ctx context.Context, a *Advisor) ([]Finding, error) {

@@ -38,8 +38,8 @@ func (e *endingKeys) add(a *Advisor, k *engine.Key) {
 		return
 	}
 	e.first = slices.Insert(e.first, at, Finding{Urgency: Someday, Key: k.Name, Contact: k.Contact(), By: k.Expires, Advice: Advice{
-		Text:    fmt.Sprintf("%s has an end date, after which its client is refused. If its contract is renewed, this accepts the key for another month.", k.Name),
-		Command: a.Commands.Write("keys/"+k.Name, "expire_time="+k.Expires.AddDate(0, 1, 0).UTC().Format(time.RFC3339)),
+		Text:    fmt.Sprintf("%s has an end date, after which its client is refused. If its contract is renewed, it needs a later expire_time.", k.Name),
+		Command: a.Commands.Read("keys/" + k.Name),
 	}})
 	e.first = e.first[:min(len(e.first), maxListed)]
 }

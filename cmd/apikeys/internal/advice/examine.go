@@ -63,7 +63,7 @@ type Report struct {
 func (a *Advisor) Examine(ctx context.Context) (*Report, error) {
 	r := &Report{Findings: []Finding{}, Well: []string{}}
 	var refusal error
-	a.ending, a.unread, a.leaked, a.widened = nil, 0, map[string]string{}, map[string]bool{}
+	a.ending, a.unread = nil, 0
 	for i, c := range checkups {
 		a.since, a.instead = time.Time{}, ""
 		found, err := c.look(ctx, a)
@@ -128,7 +128,7 @@ func (a *Advisor) knownSince() string {
 	return " (known since " + console.Date(a.since) + ", when the plugin started)"
 }
 
-// withoutRepeats removes findings that add nothing to another one: those with the same
+// withoutRepeats removes findings that add nothing to another one: those with the same key and
 // command, and vague ones about a key if the reason is known.
 func withoutRepeats(all []Finding) []Finding {
 	commands, explained := map[string]bool{}, map[string]bool{}
@@ -136,8 +136,8 @@ func withoutRepeats(all []Finding) []Finding {
 		explained[all[i].Key] = explained[all[i].Key] || !all[i].vague
 	}
 	return slices.DeleteFunc(all, func(f Finding) bool {
-		again := commands[f.Command] || f.vague && explained[f.Key]
-		commands[f.Command] = f.Command != ""
+		again := commands[f.Key+" "+f.Command] || f.vague && explained[f.Key]
+		commands[f.Key+" "+f.Command] = f.Command != ""
 		return again
 	})
 }

@@ -16,10 +16,15 @@ import (
 // unknownHelp is what the commands say if the engine does not know what helps.
 const unknownHelp = "It is unknown whether its client needs help, because the plugin on the server is older than this command."
 
-// remedy returns the command that helps the client of a version. For engine.Enable, engine.Prolong and
-// engine.Allow the caller knows more.
+// remedy returns the command that helps the client of a version. No other function proposes one that
+// changes access. It has to be right even if it is run twice, by two people, or tomorrow. So where a person
+// has set a limit, it only shows who and why.
 func (c Commands) remedy(name string, version int, r *engine.Remedy) string {
 	switch r.Help {
+	case engine.Enable, engine.Prolong:
+		return c.Read("history/" + name)
+	case engine.Allow:
+		return c.Read("keys/" + name)
 	case engine.Extend:
 		return c.Extend(name, version, r.Period)
 	case engine.HandOver:
@@ -51,8 +56,8 @@ func gives(r *engine.Remedy) string {
 	case engine.Extend:
 		return fmt.Sprintf(" This accepts the old one for another %s, so that the client can switch.", console.Span(time.Duration(r.Period)*time.Second))
 	case engine.HandOver:
-		return " The client needs the current key. This creates a claim code for it."
-	case engine.Investigate:
+		return " This creates a claim code for the current key."
+	case engine.Investigate, engine.Enable, engine.Prolong, engine.Allow:
 		return " This shows the details."
 	case engine.Rotate:
 		return " If the client should still have access, this creates a new key and prints it."

@@ -22,7 +22,7 @@ const recent = 24 * time.Hour
 // key is accepted, or why it will be. If a webhook has not delivered the code for a new version, it also
 // says what helps with that. r is the rollover of the key, or nil if none is under way.
 func (a *Advisor) Explain(ctx context.Context, id *engine.Identity, k *engine.KeyDetail, r *engine.Rollover) []Advice {
-	all := a.explain(ctx, id, k, r)
+	all := a.explain(id, k, r)
 	if id.ClaimWebhook == "" {
 		return all
 	}
@@ -35,9 +35,9 @@ func (a *Advisor) Explain(ctx context.Context, id *engine.Identity, k *engine.Ke
 	return all
 }
 
-func (a *Advisor) explain(ctx context.Context, id *engine.Identity, k *engine.KeyDetail, r *engine.Rollover) []Advice {
+func (a *Advisor) explain(id *engine.Identity, k *engine.KeyDetail, r *engine.Rollover) []Advice {
 	if id.Help != "" && id.Help != engine.NoHelp {
-		return []Advice{a.refused(ctx, k, id.Code, id.Refusal())}
+		return []Advice{a.refused(k, id.Code, id.Refusal())}
 	}
 	var all []Advice
 	var last time.Time
@@ -59,7 +59,7 @@ func (a *Advisor) explain(ctx context.Context, id *engine.Identity, k *engine.Ke
 			}
 			continue
 		}
-		next := a.refused(ctx, k, code, one)
+		next := a.refused(k, code, one)
 		same := slices.IndexFunc(all, func(said Advice) bool { return said.Command == next.Command })
 		if same < 0 {
 			all = append(all, next)
@@ -130,34 +130,23 @@ func codesByTime(refusals map[string]engine.Refusal) []string {
 	})
 }
 
-// refused returns why the client of a key is refused, and what helps.
-func (a *Advisor) refused(ctx context.Context, k *engine.KeyDetail, code string, r engine.Refusal) Advice {
+// refused returns why a client of a key is refused, and what helps.
+func (a *Advisor) refused(k *engine.KeyDetail, code string, r engine.Refusal) Advice {
 	if r.Help == "" {
 		return Advice{Text: fmt.Sprintf("%s is refused with %s.%s %s", k.Name, code, happened(&r), unknownHelp)}
 	}
-	text, command := a.reason(k, code, &r)+gives(&r.Remedy), a.Commands.remedy(k.Name, r.Version, &r.Remedy)
-	switch r.Help {
-	case engine.Enable:
-		command = a.Commands.Write("keys/"+k.Name, "enabled=true")
-		if k.Enabled { // to help one client is no reason to let in all others of the role
-			command = a.Commands.Read("roles/" + k.Role)
-		}
-	case engine.Prolong:
-		command = a.Commands.Write("keys/"+k.Name, "expire_time="+a.Now().AddDate(0, 1, 0).UTC().Format(time.RFC3339))
-	case engine.Allow:
-		if code == "FORBIDDEN_SOURCE" {
-			text, command = a.fromElsewhere(ctx, k, &r)
-		} else {
-			text, command = a.lacksScopes(ctx, k, &r)
-		}
-		if command == a.Commands.Apikeys("why", k.Name) {
-			text += fmt.Sprintf(" Another command here changes the same field of the role %s. Run that first, and then this, which shows the one for %s.", k.Role, k.Name)
-		}
-	}
+	text := a.reason(k, code, &r) + happened(&r)
 	if r.Unsure {
 		text += " Other clients are accepted from the same source, so this one may have switched already."
 	}
-	return Advice{Text: text + happened(&r), Command: command}
+	command := a.Commands.remedy(k.Name, r.Version, &r.Remedy)
+	switch {
+	case r.Help == engine.Enable && k.Enabled, r.Help == engine.Allow && slices.Equal(r.By, []string{engine.ByRole}):
+		command = a.Commands.Read("roles/" + k.Role)
+	case r.Help == engine.Rotate && code != "EXPIRED": // a person has left the key without a version
+		return Advice{Text: text + " The key has no current version. This shows its history.", Command: a.Commands.Read("history/" + k.Name)}
+	}
+	return Advice{Text: text + gives(&r.Remedy), Command: command}
 }
 
 // reason says in a sentence why the client of a key is refused.
@@ -172,30 +161,37 @@ func (a *Advisor) reason(k *engine.KeyDetail, code string, r *engine.Refusal) st
 	case "DISABLED":
 		switch {
 		case k.Enabled:
-			return fmt.Sprintf("%s is refused because its role %s is disabled%s, like all keys of the role. This shows the role.", k.Name, k.Role, who)
+			return fmt.Sprintf("%s is refused because its role %s has enabled=false%s, like all keys of the role.", k.Name, k.Role, who)
 		case slices.Contains(r.By, engine.ByRole):
 			ofRole := r.OfRole()
-			return fmt.Sprintf("%s is refused because it is disabled%s, and so is its role %s%s. This enables only the key, which is accepted once the role is enabled, too.",
-				k.Name, who, k.Role, by(&ofRole))
-		case who != "":
-			who += ". If they agree, this accepts it again"
+			return fmt.Sprintf("%s is refused because it has enabled=false%s, and so has its role %s%s.", k.Name, who, k.Role, by(&ofRole))
 		}
-		return fmt.Sprintf("%s is refused because it is disabled%s.", k.Name, who)
+		return fmt.Sprintf("%s is refused because it has enabled=false%s.", k.Name, who)
 	case "EXPIRED", "RETIRED":
 		if r.Help == engine.Prolong {
-			return fmt.Sprintf("%s is refused because it expired at %s%s. This accepts it for another month.", k.Name, console.Date(k.Expires), who)
+			return fmt.Sprintf("%s is refused because its expire_time was %s%s.", k.Name, console.Date(k.Expires), who)
 		}
-		return fmt.Sprintf("The client of %s still uses version %d, which has ended%s%s.", k.Name, r.Version, endOf(k, r.Version), who)
+		return fmt.Sprintf("A client of %s still uses version %d, which has ended%s%s.", k.Name, r.Version, endOf(k, r.Version), who)
 	case "REVOKED":
-		return fmt.Sprintf("The client of %s still uses version %d, which was revoked%s.", k.Name, r.Version, who)
+		return fmt.Sprintf("A client of %s still uses version %d, which was revoked%s.", k.Name, r.Version, who)
 	case "COMPROMISED":
 		if r.Help == engine.Investigate {
 			return fmt.Sprintf("Requests still use version %d of %s, which was ended because it has leaked%s. Its client uses the new one, so a third party may have it.",
 				r.Version, k.Name, who)
 		}
 		return fmt.Sprintf("Requests still use version %d of %s, which was ended because it has leaked%s: those of a third party, or of the client.", r.Version, k.Name, who)
+	case "FORBIDDEN_SOURCE":
+		if r.SourceIP == "" {
+			return fmt.Sprintf("%s is refused for an address outside the bound_cidrs of %s%s. The access log of its gateway has the address; "+
+				"an API server must send it to Vault as source_ip.", k.Name, limiters(k, r), who)
+		}
+		return fmt.Sprintf("%s is refused from %s, which is outside the bound_cidrs of %s%s.", k.Name, r.SourceIP, limiters(k, r), who)
 	case "INSUFFICIENT_SCOPE":
-		return fmt.Sprintf("The client of %s still uses version %d, which has fewer scopes since its overlap ended.", k.Name, r.Version)
+		if !slices.Contains(r.By, engine.ByVersion) {
+			return fmt.Sprintf("%s is refused for requests that need %s, which is not among the scopes of %s%s.", k.Name,
+				cmp.Or(strings.Join(r.Scopes, ", "), "a scope that the response to its client names"), limiters(k, r), who)
+		}
+		return fmt.Sprintf("A client of %s still uses version %d, which has fewer scopes since its overlap ended.", k.Name, r.Version)
 	case "NOT_FOUND":
 		return fmt.Sprintf("Requests have an API key with the id of %s and an unknown secret: it is mistyped, truncated or forged, "+
 			"or its version was lost when a snapshot was restored.", k.Name)
@@ -229,64 +225,15 @@ func happened(r *engine.Refusal) string {
 	return fmt.Sprintf(" It was refused %d times, last%s at %s.", r.Count, from, console.Date(r.Last))
 }
 
-// fromElsewhere is for a client with an address that the key or its role does not allow.
-// Only the people who run the keys can know whether the address is right.
-func (a *Advisor) fromElsewhere(ctx context.Context, k *engine.KeyDetail, r *engine.Refusal) (text, command string) {
-	bound := k.BoundCIDRs
-	command = a.widen(ctx, k, r, func(role *engine.Role) string {
-		if len(k.BoundCIDRs) == 0 {
-			bound = role.BoundCIDRs
-		}
-		return "bound_cidrs=" + listOf(role.BoundCIDRs, r.SourceIP)
-	}, "bound_cidrs="+listOf(k.BoundCIDRs, r.SourceIP))
-	where := cmp.Or(strings.Join(bound, ", "), "those of its role")
-	if r.SourceIP == "" {
-		return fmt.Sprintf("%s is refused because it is bound to addresses (%s)%s, and its client comes from another one. The access log of its gateway has the "+
-			"address; an API server must send it to Vault as source_ip. This shows the source of its requests.",
-			k.Name, where, by(&r.Decision)), a.Commands.Read("usage/" + k.Name)
+// limiters names what refuses a client: its key, its role, or both.
+func limiters(k *engine.KeyDetail, r *engine.Refusal) string {
+	switch key, role := slices.Contains(r.By, engine.ByKey), slices.Contains(r.By, engine.ByRole); {
+	case key && role:
+		return "the key and its role " + k.Role
+	case key:
+		return "the key"
+	case role:
+		return "its role " + k.Role
 	}
-	return fmt.Sprintf("%s is refused because its client comes from %s, and it is bound to other addresses (%s)%s. If this is the right client, this allows its address.",
-		k.Name, r.SourceIP, where, by(&r.Decision)), command
-}
-
-// lacksScopes is for a client that needs scopes that its key does not have.
-func (a *Advisor) lacksScopes(ctx context.Context, k *engine.KeyDetail, r *engine.Refusal) (text, command string) {
-	has := cmp.Or(strings.Join(k.Scopes, ", "), "none")
-	if len(r.Scopes) == 0 {
-		return fmt.Sprintf("%s is refused for some requests because they need a scope that it does not have (it has %s)%s. The response to its client names the "+
-			"scope. This shows the source of its requests.", k.Name, has, by(&r.Decision)), a.Commands.Read("usage/" + k.Name)
-	}
-	command = a.widen(ctx, k, r, func(role *engine.Role) string { return "scopes=" + listOf(role.Scopes, r.Scopes...) }, "scopes="+listOf(k.Scopes, r.Scopes...))
-	return fmt.Sprintf("%s is refused for some requests because they need %s, which it does not have (it has %s)%s. If it should have access, this adds the scope.",
-		k.Name, strings.Join(r.Scopes, ", "), has, by(&r.Decision)), command
-}
-
-// widen returns the command that makes a key, its role, or both allow more. A key allows
-// nothing that its role does not allow. If the role cannot be read, it returns the command
-// for the key.
-func (a *Advisor) widen(ctx context.Context, k *engine.KeyDetail, r *engine.Refusal, ofRole func(*engine.Role) string, ofKey string) string {
-	var commands []string
-	if slices.Contains(r.By, engine.ByRole) {
-		role, err := a.Engine.Role(ctx, k.Role)
-		change := ofRole(role)
-		field, _, _ := strings.Cut(change, "=")
-		if field += " of " + k.Role; a.widened[field] { // a command replaces the whole list, with what another one has added
-			return a.Commands.Apikeys("why", k.Name)
-		} else if a.widened != nil && (r.SourceIP != "" || len(r.Scopes) > 0) { // otherwise no command can help
-			a.widened[field] = true
-		}
-		if err == nil {
-			commands = append(commands, a.Commands.Write("roles/"+k.Role, change))
-		}
-	}
-	if len(commands) == 0 || slices.Contains(r.By, engine.ByKey) {
-		commands = append(commands, a.Commands.Write("keys/"+k.Name, ofKey))
-	}
-	return strings.Join(commands, " && ")
-}
-
-// listOf returns list, and what it lacks of more, as the value of a field.
-func listOf(list []string, more ...string) string {
-	lacks := slices.DeleteFunc(slices.Clone(more), func(one string) bool { return slices.Contains(list, one) })
-	return strings.Join(slices.Concat(list, lacks), ",")
+	return "the key or its role " + k.Role
 }

@@ -48,9 +48,6 @@ func refusedClients(ctx context.Context, a *Advisor) ([]Finding, error) {
 		var names []string
 		for _, k := range byRole[role] {
 			names = append(names, k.Name)
-			if k.Incident != "" {
-				a.leaked[role] = leakedKey(k.Name, k.Incident)
-			}
 		}
 		found = append(found, a.disabledRole(Urgent, role, &byRole[role][0].Decision, names))
 	}
@@ -85,7 +82,7 @@ func (a *Advisor) refusedOnPurpose(ctx context.Context, keys []*engine.RefusedKe
 	}
 	return Finding{Urgency: Soon, Advice: Advice{
 		Text: fmt.Sprintf("%s were disabled, or have reached their expire_time, and their clients still send requests: %s. "+
-			"%s lists all refused clients. This shows how to accept the first one again.",
+			"%s lists all refused clients. This shows who has ended the first one.",
 			console.Plural(len(keys), "key"), some(names), a.Commands.Apikeys("keys", "-refused")),
 		Command: a.Commands.Apikeys("why", names[0]), // not that of the finding about more clients, or withoutRepeats drops this one
 	}}, nil
@@ -100,7 +97,7 @@ func (a *Advisor) refusedClient(ctx context.Context, k *engine.RefusedKey) (Find
 	detail, err := a.Engine.Key(ctx, k.Name)
 	switch {
 	case err == nil:
-		f.Advice = a.refused(ctx, detail, k.Code, k.Refusal)
+		f.Advice = a.refused(detail, k.Code, k.Refusal)
 	case engine.IsForbidden(err), engine.IsMissing(err):
 		f.vague = true
 		f.Advice = Advice{Text: fmt.Sprintf("The client of %s is refused with %s.%s", k.Name, k.Code, happened(&k.Refusal)), Command: a.Commands.Apikeys("why", k.Name)}

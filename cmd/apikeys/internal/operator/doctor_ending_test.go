@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestDoctorTellsWhichKeysEndSoon checks that doctor lists them with the command that
-// moves the date. Nobody has to act on that, so it changes neither the exit code nor the
+// TestDoctorTellsWhichKeysEndSoon checks that doctor lists them with the field that
+// has the date. Nobody has to act on that, so it changes neither the exit code nor the
 // findings in JSON.
 func TestDoctorTellsWhichKeysEndSoon(t *testing.T) {
 	ending := func(name string, left time.Duration, more object) object {
@@ -33,9 +33,8 @@ func TestDoctorTellsWhichKeysEndSoon(t *testing.T) {
 	vault(t, world)
 	code, out, errs := typed("doctor", "")
 	date := func(left time.Duration) string { return time.Now().Add(left).UTC().Format("2006-01-02") }
-	monthLater := time.Now().Add(day).UTC().AddDate(0, 1, 0).Format("2006-01-02")
-	sooner := strings.Index(out, "sooner has an end date, after which its client is refused. If its contract is renewed, this accepts the key for another month. Contact: ops@sooner. By "+date(day))
-	command := strings.Index(out, "\n    vault write apikeys/keys/sooner expire_time="+monthLater+"T")
+	sooner := strings.Index(out, "sooner has an end date, after which its client is refused. If its contract is renewed, it needs a later expire_time. Contact: ops@sooner. By "+date(day))
+	command := strings.Index(out, "\n    vault read apikeys/keys/sooner\n")
 	later := strings.Index(out, "later has an end date")
 	if code != exitOK || !strings.HasPrefix(out, "Good to know:\n") || sooner < 0 || command < sooner || later < command || strings.Count(out, "has an end date") != 2 {
 		t.Errorf("exit %d, %s\n%s", code, errs, out)

@@ -56,16 +56,16 @@ func refusedWorld() map[string]any {
 }
 
 // TestDoctorBringsRefusedClientsBack checks that each refused client is named once, with
-// the command after which it is accepted again.
+// the command that helps, or that shows what refuses it.
 func TestDoctorBringsRefusedClientsBack(t *testing.T) {
 	vault(t, refusedWorld())
 	code, out, errs := typed("doctor", "")
 	for _, want := range []string{
-		"disabled is refused because it is disabled. It was refused 2 times, last from eu at ", "Contact: ops@disabled.\n    vault write apikeys/keys/disabled enabled=true\n",
+		"disabled is refused because it has enabled=false. It was refused 2 times, last from eu at ", "Contact: ops@disabled.\n    vault read apikeys/history/disabled\n",
 		"    vault write apikeys/extend/retired version=1 overlap_period=24h\n",
-		"    vault write apikeys/roles/partner bound_cidrs=10.0.0.0/8,192.0.2.7 && vault write apikeys/keys/elsewhere bound_cidrs=10.1.0.0/16,192.0.2.7\n",
-		"    vault write apikeys/roles/partner scopes=a:read,a:write\n",
-		"All keys of the role closed are refused because it is disabled. Among their clients are one, two.\n    vault write apikeys/roles/closed enabled=true\n",
+		"from 192.0.2.7, which is outside the bound_cidrs of the key and its role partner.", "    vault read apikeys/keys/elsewhere\n",
+		"need a:write, which is not among the scopes of its role partner.", "    vault read apikeys/roles/partner\n",
+		"All keys of the role closed are refused because it has enabled=false. Among their clients are one, two.\n    vault read apikeys/roles/closed\n",
 		"3 keys more were refused in the last day. This shows those that still are.\n    apikeys keys -refused\n",
 	} {
 		if strings.Count(out, want) != 1 {
@@ -106,7 +106,7 @@ func TestDoctorSaysWhenNothingCanBeStored(t *testing.T) {
 	}
 	world["info"] = object{"schema": 1}
 	vault(t, world)
-	if _, out, errs := typed("doctor", ""); strings.Contains(out, "stor") {
+	if _, out, errs := typed("doctor", ""); strings.Contains(out, "store") || strings.Contains(out, "storage") {
 		t.Errorf("%s\n%s", errs, out)
 	}
 }
@@ -290,20 +290,5 @@ func TestDoctorNamesDamagedKeys(t *testing.T) {
 	vault(t, world)
 	if code, out, errs := typed("doctor", ""); code != exitNeeds || !strings.Contains(out, "2 keys are damaged in storage, and can neither be verified nor rotated: Exam9leKey1d, acme.") {
 		t.Errorf("exit %d, %s\n%s", code, errs, out)
-	}
-}
-
-// TestDoctorHidesNoRefusedClient has two clients that need the same field of their role. The second one is shown
-// although there is something else about its key.
-func TestDoctorHidesNoRefusedClient(t *testing.T) {
-	world := refusedWorld()
-	refused := object{"help": "allow", "name": "late", "role": "partner", "code": "FORBIDDEN_SOURCE", "refused_by": []string{"role"}, "source_ip": "192.0.2.8", "count": 2, "last_refused_time": ago(time.Minute)}
-	all, _ := world["refusals"].(object)
-	known, _ := all["keys"].([]any)
-	all["keys"], world["keys/late"] = append(known, refused), object{"name": "late", "role": "partner", "enabled": true, "current_version": 2}
-	world["list rollovers"], world["rollovers/late"] = object{"keys": []string{"late"}}, leavingAnswer("at_risk", "late", time.Hour, nil)
-	vault(t, world)
-	if _, out, errs := typed("doctor -format=markdown", ""); !strings.Contains(out, "  apikeys why late\n") || !strings.Contains(out, "extend/late version=1") {
-		t.Errorf("%s\n%s", errs, out)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/devserver"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/advice/advicetest"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 )
 
@@ -117,7 +118,8 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 	retired := func(o *office) string {
 		old := o.key(object{"role": "r"})
 		o.use(old, nil)
-		o.write("rotate/acme", object{"overlap_period": 0})
+		o.write("rotate/acme", object{"overlap_period": 1})
+		time.Sleep(time.Second)
 		return old
 	}
 	accepted := func(o *office, key string, more object) {
@@ -131,9 +133,7 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 		more   object
 		// shows is a command that must be shown, and never one that must not.
 		shows, never string
-		// why is what the command why shows, if that is not the same.
-		why   string
-		after func(o *office, key string, more object)
+		after        func(o *office, key string, more object)
 	}{
 		"an old version": {refuse: func(o *office) string {
 			old := retired(o)
@@ -158,42 +158,36 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 			o.write("keys/acme", object{"enabled": false, "reason": "unpaid"})
 			o.use(key, nil)
 			return key
-		}, shows: "vault write apikeys/keys/acme enabled=true", after: accepted},
+		}, shows: "vault read apikeys/history/acme"},
 		"by its role": {refuse: func(o *office) string {
 			key := o.key(object{"role": "r"})
 			o.write("roles/r", object{"enabled": false})
 			o.use(key, nil)
 			return key
-		}, shows: "vault write apikeys/roles/r enabled=true", why: "vault read apikeys/roles/r", after: accepted},
+		}, shows: "vault read apikeys/roles/r"},
 		"over": {refuse: func(o *office) string {
 			key := o.key(object{"role": "r", "expire_time": time.Now().Add(2 * time.Second).UTC().Format(time.RFC3339Nano)})
 			time.Sleep(2 * time.Second)
 			o.use(key, nil)
 			return key
-		}, shows: "vault write apikeys/keys/acme expire_time=", after: accepted},
+		}, shows: "vault read apikeys/history/acme"},
 		"another address": {refuse: func(o *office) string {
 			o.write("roles/r", object{"bound_cidrs": "10.0.0.0/8"})
 			key := o.key(object{"role": "r", "bound_cidrs": "10.1.0.0/16"})
 			o.use(key, object{"source_ip": "192.0.2.7"})
 			return key
-		}, more: object{"source_ip": "192.0.2.7"}, shows: "vault write apikeys/roles/r bound_cidrs=10.0.0.0/8,192.0.2.7 && vault write apikeys/keys/acme", after: accepted},
+		}, shows: "vault read apikeys/keys/acme"},
 		"an address that is not known": {refuse: func(o *office) string {
 			key := o.key(object{"role": "r", "bound_cidrs": "10.1.0.0/16"})
 			o.use(key, nil)
 			return key
-		}, shows: "vault read apikeys/usage/acme"},
+		}, shows: "vault read apikeys/keys/acme"},
 		"scopes": {refuse: func(o *office) string {
 			o.write("roles/r", object{"scopes": "a:*"})
 			key := o.key(object{"role": "r", "scopes": "a:read"})
 			o.use(key, object{"scopes": "a:write"})
 			return key
-		}, more: object{"scopes": "a:write"}, shows: "vault write apikeys/keys/acme scopes=a:read,a:write", after: accepted},
-		"scopes, one of which its role has": {refuse: func(o *office) string {
-			o.write("roles/r", object{"scopes": "a,b"})
-			key := o.key(object{"role": "r", "scopes": "a"})
-			o.use(key, object{"scopes": "b,c"})
-			return key
-		}, more: object{"scopes": "b,c"}, shows: "vault write apikeys/roles/r scopes=a,b,c && vault write apikeys/keys/acme scopes=a,b,c", after: accepted},
+		}, shows: "vault read apikeys/keys/acme"},
 		"scopes, and its version has ended": {refuse: func(o *office) string {
 			o.write("roles/r", object{"scopes": "a:*"})
 			key := o.key(object{"role": "r", "scopes": "a:read"})
@@ -201,17 +195,20 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 			o.write("rotate/acme", nil)
 			o.write("retire/acme", object{"version": 1, "force": true})
 			return key
-		}, shows: "vault write apikeys/keys/acme scopes=a:read,a:write", never: "extend/"},
+		}, shows: "vault read apikeys/keys/acme", never: "extend/"},
 		"revoked": {refuse: func(o *office) string {
 			key := o.key(object{"role": "r"})
 			o.write("revoke/acme", object{"all": true, "force": true})
 			o.use(key, nil)
 			return key
-		}, shows: "vault write -force apikeys/rotate/acme", after: func(o *office, _ string, _ object) {
-			if _, out, _ := typed("why acme", ""); !strings.Contains(out, "handover acme") { // the next step: nobody has the new key yet
-				o.Errorf("after the commands why says %s", out)
-			}
-		}},
+		}, shows: "vault read apikeys/history/acme", never: "rotate/"},
+		"ended by a person": {refuse: func(o *office) string {
+			old := o.key(object{"role": "r"})
+			o.use(old, nil)
+			o.write("rotate/acme", object{"overlap_period": 0})
+			o.use(old, nil)
+			return old
+		}, shows: "apikeys handover acme", never: "extend/"},
 		"leaked, still accepted": {refuse: func(o *office) string {
 			key := o.key(object{"role": "r"})
 			o.use(key, nil)
@@ -248,9 +245,6 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 				_, out, errs := typed(line, "")
 				commands := shown(out)
 				want := tc.shows
-				if tc.why != "" && strings.HasPrefix(line, "why") {
-					want = tc.why
-				}
 				if shows := slices.ContainsFunc(commands, func(c string) bool { return strings.HasPrefix(c, want) }); !shows && !strings.HasPrefix(line, "watch") {
 					t.Errorf("%s does not show %s:\n%s%s", line, want, out, errs)
 				}
@@ -258,7 +252,9 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 					t.Errorf("%s shows %s:\n%s", line, tc.never, out)
 				}
 				for _, c := range commands {
-					all[c] = true
+					if all[c] = true; !advicetest.Allowed(c) {
+						t.Errorf("%s proposes %s", line, c)
+					}
 				}
 			}
 			for _, c := range slices.Sorted(maps.Keys(all)) {
@@ -268,34 +264,6 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 				tc.after(o, key, tc.more)
 			}
 		})
-	}
-}
-
-// TestTwoClientsOfARoleAreBothHelped has two clients that come from addresses which their role does not allow. It
-// runs all that doctor shows.
-func TestTwoClientsOfARoleAreBothHelped(t *testing.T) {
-	o := newOffice(t)
-	o.write("roles/r", object{"rotation_period": "90d", "bound_cidrs": "10.0.0.0/8"})
-	clients := map[string]string{"192.0.2.7": o.key(object{"role": "r"})}
-	clients["192.0.2.8"], _ = o.write("keys/beta", object{"role": "r"})["api_key"].(string)
-	for address, key := range clients {
-		o.use(key, object{"source_ip": address})
-	}
-	_, out, _ := typed("doctor", "")
-	if strings.Count(out, "bound to other addresses (10.0.0.0/8)") != len(clients) {
-		t.Errorf("not both see which addresses are allowed:\n%s", out)
-	}
-	for _, command := range shown(out) {
-		if line, is := strings.CutPrefix(command, "apikeys why"); is {
-			_, more, _ := typed("why"+line, "")
-			command = shown(more)[0]
-		}
-		o.paste(command)
-	}
-	for address, key := range clients {
-		if code := o.use(key, object{"source_ip": address}); code != "VALID" {
-			t.Errorf("the client from %s is answered %s after\n%s", address, code, out)
-		}
 	}
 }
 
@@ -314,9 +282,8 @@ func TestDoctorKnowsWhatPeopleHaveDecided(t *testing.T) {
 		return shown(out)
 	}
 	o.write("roles/r", object{"enabled": false, "reason": "moved to another API"})
-	doctor(": moved to another API). If they agree, this accepts them again.\n    vault write apikeys/roles/r enabled=true\n", "")
+	doctor(": moved to another API).\n    vault read apikeys/roles/r\n", "enabled=true")
 	o.write("incidents/one", object{"mode": "decide", "tokens": leaked})
-	doctor("acme is reported as leaked (incident one): decide that before you enable the role.\n    vault read apikeys/roles/r\n", "enabled=true")
 	o.write("incidents/two", object{"mode": "end", "tokens": leaked})
 	commands := doctor("Incident one waits for a decision, but its keys were ended by incident two. This closes it.", "waiting for a decision")
 	o.write("incidents/one", object{"action": "close", "reason": "ended by incident two"}) // as the command with its quotes does

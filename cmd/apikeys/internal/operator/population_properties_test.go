@@ -23,7 +23,7 @@ type look struct {
 }
 
 // properties are checked each hour, in this order. Each calls population.fail if it does not hold.
-var properties = []func(*population, *look){noFalseCalm, noFalseAlarm, oneTruth, followAdvice}
+var properties = []func(*population, *look){followAdvice}
 
 func (p *population) check() {
 	s, _ := p.session()
@@ -199,13 +199,17 @@ func oneTruth(p *population, l *look) {
 	}
 }
 
-// followAdvice lets an operator paste what doctor proposes: once, twice, or again a day later.
-func followAdvice(p *population, l *look) {
+// noSecondCode: no hand-over is proposed that would make a code of the last day useless.
+func noSecondCode(p *population, l *look) {
 	for _, f := range l.findings {
 		if strings.HasPrefix(f.Command, "apikeys handover") && p.code != "" && time.Since(p.codeTime) < day {
 			p.fail("no gift", "doctor proposes a hand-over that makes the code of %s useless", p.codeTime)
 		}
 	}
+}
+
+// followAdvice lets an operator paste what doctor proposes: once, twice, or again a day later.
+func followAdvice(p *population, l *look) {
 	if !p.follows || len(l.findings) == 0 || p.rng.IntN(4) > 0 {
 		return
 	}

@@ -35,13 +35,14 @@ func (s *server) actions(k *engine.KeyDetail, r *engine.Rollover) []action {
 				add(write("retire/"+k.Name, number), "Retire version %d, if it is no longer used", v.Number)
 			}
 		}
-		leaked := left != nil && left.Incident != ""
-		if restorable == 0 && !leaked && (v.State == "retiring" || v.State == "retired" && v.Restorable.After(s.now())) {
+		if restorable == 0 && left != nil && left.Period > 0 { // the engine says which version may come back
 			restorable = v.Number
 		}
 	}
-	if restorable > 0 {
+	if r != nil {
 		add(s.commands.Apikeys("watch", k.Name), "Watch the rollover live in a terminal")
+	}
+	if restorable > 0 {
 		add(write("rollback/"+k.Name, fmt.Sprintf("version=%d", restorable)), "Roll back to version %d", restorable)
 	}
 	if pending == 0 && k.Enabled {
@@ -54,7 +55,7 @@ func (s *server) actions(k *engine.KeyDetail, r *engine.Rollover) []action {
 		add(s.commands.Apikeys("incident", "open"), "Revoke a leaked key")
 		add(write("keys/"+k.Name, "enabled=false"), "Disable the key temporarily")
 	} else {
-		add(write("keys/"+k.Name, "enabled=true"), "Enable the key")
+		add(s.commands.Read("history/"+k.Name), "See who has disabled the key, and why")
 	}
 	return all
 }
