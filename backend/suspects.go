@@ -92,11 +92,16 @@ func (all suspects) refuse(k, next *keyring.Key, asked int, now time.Time, done 
 
 // tellAccepted warns the caller of each leaked version that next accepts for longer than k, and notes
 // it in its incidents. That has to be done before next is stored, so that no incident ends too early.
-func (c *call) tellAccepted(ctx context.Context, _ suspects, k, next *keyring.Key, cause keyring.Cause) error {
+func (c *call) tellAccepted(ctx context.Context, all suspects, k, next *keyring.Key, cause keyring.Cause) error {
 	for i := range next.Versions {
 		v := &next.Versions[i]
 		before, _ := k.Version(v.Number)
-		if !v.EndsCompromised || !v.AcceptedUntil.After(before.AcceptedUntil) {
+		longer := v.AcceptedUntil.After(before.AcceptedUntil) || v.AcceptedUntil.IsZero() && !before.AcceptedUntil.IsZero()
+		if !longer || !v.AcceptedAt(cause.Now) {
+			continue
+		}
+		if !v.EndsCompromised {
+			c.warnRevived(all.of(k, cause.Now), k, &before, cause.Now)
 			continue
 		}
 		ids, err := c.incidents.Extended(ctx, next, v, cause)

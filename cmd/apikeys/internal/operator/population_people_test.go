@@ -349,7 +349,9 @@ func (p *population) ends() map[int]time.Time {
 
 // usedBoth reports whether a source was accepted with a version, and with a newer one.
 func (p *population) usedBoth(version int) bool {
-	return slices.ContainsFunc(p.clients, func(c *client) bool { return !c.accepted[version].IsZero() && !p.firstNewer(c.source, version).IsZero() })
+	return slices.ContainsFunc(p.clients, func(c *client) bool {
+		return !c.accepted[version].IsZero() && !p.firstNewer(c.source, version).IsZero()
+	})
 }
 
 // firstNewer returns when a source was first accepted with a newer version than this, zero if it never was.
