@@ -5,7 +5,6 @@ package backend
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -18,7 +17,6 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/refusals"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/rollover"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
@@ -134,18 +132,18 @@ func (c *call) rollovers(ctx context.Context) ([]underWay, error) {
 	if err != nil {
 		return nil, err
 	}
-	var under []underWay
-	for _, id := range ids {
-		k, err := c.store.Key(ctx, id)
-		if errors.Is(err, store.ErrDamaged) {
-			c.logger.Error("the stored entry of a key is damaged; its rollover is missing from the list", "key_id", id, "error", err)
+	members, err := c.readMembers(ctx, ids, c.store.Summary)
+	if err != nil {
+		return nil, err
+	}
+	under, now := make([]underWay, 0, len(ids)), c.store.Now()
+	for i, id := range ids {
+		if members[i].damaged {
+			c.logger.Error("the stored entry of a key is damaged; its rollover is missing from the list", "key_id", id)
 			continue
 		}
-		if err != nil {
-			return nil, err
-		}
-		if k != nil && k.RollingOver() {
-			under = append(under, underWay{rollover.Recorded(k, c.store.Now()), k, nextEnd(k, c.store.Now())})
+		if k := members[i].key; k != nil && k.RollingOver() {
+			under = append(under, underWay{rollover.Recorded(k, now), k, k.NextEnd(now)})
 			continue
 		}
 		// A crash has left this entry. If it cannot be deleted now, the next request tries again.
@@ -154,7 +152,7 @@ func (c *call) rollovers(ctx context.Context) ([]underWay, error) {
 	return under, nil
 }
 
-// underWay is a key in the list of rollovers, with the worst of its rollovers. ends is when its next
+// underWay is the summary of a key in the list of rollovers, with the worst of its rollovers. ends is when its next
 // old version ends, zero if no end is set.
 type underWay struct {
 	rollover.Judgement
@@ -180,18 +178,6 @@ func (u *underWay) compare(o *underWay, order string) int {
 		return o.ends.Compare(u.ends)
 	}
 	return cmp.Or(u.ends.Compare(o.ends), byName)
-}
-
-// nextEnd returns when the next old version of k ends, or the zero time if no end is set.
-func nextEnd(k *keyring.Key, now time.Time) (next time.Time) {
-	now = k.Now(now)
-	for i := range k.Versions {
-		v := &k.Versions[i]
-		if v.State == keyring.StateRetiring && !v.AwaitsRotation() && v.AcceptedUntil.After(now) && (next.IsZero() || v.AcceptedUntil.Before(next)) {
-			next = v.AcceptedUntil
-		}
-	}
-	return next
 }
 
 func (b *Backend) readRollover(ctx context.Context, c *call) (*logical.Response, error) {

@@ -17,10 +17,12 @@ import (
 // Limits of the caches of one mount. A fresh key takes about 1.7 KB, one with
 // ten versions and a full history 28 KB (see BenchmarkLoadKey), so 192 MB hold
 // 115,000 of the former or 7,000 of the latter. To verify a key that is not cached costs a
-// read of storage, which takes a millisecond or two. The other limits are numbers of
+// read of storage, which takes a millisecond or two. The summary of a key of any age
+// takes about 2 KB, and 1 KB more for each version that can be restored. The other limits are numbers of
 // entries: a name or an imported token takes about 200 bytes, a role 1 KB.
 const (
 	keyCacheBytes     = 192 << 20
+	summaryCacheBytes = 192 << 20
 	nameCacheSize     = 65536
 	roleCacheSize     = 4096
 	importedCacheSize = 131072
@@ -57,9 +59,11 @@ func scopeBytes(scopes []string) int {
 // began on a former store may still run beside those of its successor: the locks keep
 // them apart, and each sees in the caches and the feed what the other one writes.
 type shared struct {
-	keys  *cache[string, *keyring.Key]
-	names *cache[string, string]
-	roles *cache[string, *role.Role]
+	keys *cache[string, *keyring.Key]
+	// summaries has what lists show of keys; see Summary.
+	summaries *cache[string, *keyring.Key]
+	names     *cache[string, string]
+	roles     *cache[string, *role.Role]
 	// imported maps a digest to the id of its key, or to "" if no imported token has
 	// that digest.
 	imported *cache[token.Digest, string]
@@ -86,24 +90,27 @@ func sharedWith(former *Store, c clock.Clock, rand io.Reader) (*shared, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &shared{
-		keys:     newCache(keyCacheBytes, keyBytes, c.Elapsed, changes.Keys()),
-		names:    newCache(nameCacheSize, one[string], c.Elapsed, discard[string]{}),
-		roles:    newCache(roleCacheSize, one[*role.Role], c.Elapsed, changes.Roles()),
-		imported: newCache(importedCacheSize, one[string], c.Elapsed, discard[token.Digest]{}),
-		feed:     changes,
+	s := &shared{
+		summaries: newCache(summaryCacheBytes, keyBytes, c.Elapsed, discard[string]{}),
+		names:     newCache(nameCacheSize, one[string], c.Elapsed, discard[string]{}),
+		roles:     newCache(roleCacheSize, one[*role.Role], c.Elapsed, changes.Roles()),
+		imported:  newCache(importedCacheSize, one[string], c.Elapsed, discard[token.Digest]{}),
+		feed:      changes,
 
 		keyLocks:     locksutil.CreateLocks(),
 		nameLocks:    locksutil.CreateLocks(),
 		digestLocks:  locksutil.CreateLocks(),
 		roleLocks:    locksutil.CreateLocks(),
 		pointerLocks: locksutil.CreateLocks(),
-	}, nil
+	}
+	s.keys = newCache(keyCacheBytes, keyBytes, c.Elapsed, summarizer{s, changes.Keys()})
+	return s, nil
 }
 
 // Forget empties the caches, without publishing it in the feed.
 func (s *Store) Forget() {
 	s.keys.purge()
+	s.summaries.purge()
 	s.names.purge()
 	s.roles.purge()
 	s.imported.purge()
