@@ -8,6 +8,8 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
+	"slices"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -48,17 +50,54 @@ func (c *Console) List(n int, item func(i int) any) (bool, error) {
 	return true, out.Flush()
 }
 
-// writeYAML converts v to JSON first, so that both formats have the same names.
+// writeYAML converts v to JSON first, so that both formats have the same names. It writes the lists in an
+// object item by item, because a parsed list takes many times the memory of its text.
 func writeYAML(out io.Writer, v any) error {
 	data, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	var plain any
-	if err := yaml.Unmarshal(data, &plain); err != nil {
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(data, &fields) != nil || len(fields) == 0 {
+		text, err := toYAML(data)
+		if err == nil {
+			_, err = out.Write(text)
+		}
 		return err
 	}
-	encoder := yaml.NewEncoder(out)
+	buffered := bufio.NewWriter(out)
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		parts := []any{fields[name]}
+		if items := []json.RawMessage(nil); json.Unmarshal(fields[name], &items) == nil && len(items) > 0 {
+			parts = parts[:0]
+			for i := range items {
+				parts = append(parts, items[i:i+1])
+			}
+		}
+		for i, part := range parts {
+			field, _ := json.Marshal(map[string]any{name: part}) // it was JSON before
+			text, err := toYAML(field)
+			if err != nil {
+				return err
+			}
+			if i > 0 {
+				_, text, _ = bytes.Cut(text, []byte("\n")) // the name of the list
+			}
+			_, _ = buffered.Write(text) // Flush returns the error
+		}
+	}
+	return buffered.Flush()
+}
+
+// toYAML converts JSON to YAML.
+func toYAML(data []byte) ([]byte, error) {
+	var plain any
+	if err := yaml.Unmarshal(data, &plain); err != nil {
+		return nil, err
+	}
+	var text bytes.Buffer
+	encoder := yaml.NewEncoder(&text)
 	encoder.SetIndent(2)
-	return errors.Join(encoder.Encode(plain), encoder.Close())
+	err := errors.Join(encoder.Encode(plain), encoder.Close())
+	return text.Bytes(), err
 }

@@ -3,9 +3,17 @@
 package console
 
 import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"hash"
+	"runtime"
 	"strings"
 	"testing"
+
+	"go.yaml.in/yaml/v3"
 )
 
 type item struct {
@@ -33,6 +41,46 @@ func TestAListIsWrittenAsASlice(t *testing.T) {
 				t.Errorf("%d items as %s: %v, %v\n%s\nwant\n%s", n, format, err, listed, &one, &all)
 			}
 		}
+	}
+}
+
+// heapWatcher is an output that notes the most memory that was in use at a write.
+type heapWatcher struct {
+	hash.Hash
+	writes int
+	most   uint64
+}
+
+func (w *heapWatcher) Write(p []byte) (int, error) {
+	if w.writes++; w.writes%100 == 1 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		w.most = max(w.most, stats.HeapAlloc)
+	}
+	return w.Hash.Write(p)
+}
+
+// TestALongListInYAMLIsNotParsedAsAWhole compares text and memory with those of a conversion in one piece.
+func TestALongListInYAMLIsNotParsedAsAWhole(t *testing.T) {
+	items := make([]item, 5000)
+	for i := range items {
+		items[i] = item{fmt.Sprintf("<%d>", i), map[string]string{"a": "x\n\ny\n", "b": "1"}}
+	}
+	report := map[string]any{"a": "b", "empty": []item{}, "keys": items, "none": nil}
+	parts, whole := &heapWatcher{Hash: sha256.New()}, &heapWatcher{Hash: sha256.New()}
+	if _, err := (&Console{Out: parts, Format: YAML}).Data(report); err != nil {
+		t.Fatal(err)
+	}
+	encoder := yaml.NewEncoder(whole)
+	encoder.SetIndent(2)
+	var plain any
+	data, err := json.Marshal(report)
+	if err := errors.Join(err, json.Unmarshal(data, &plain), encoder.Encode(plain), encoder.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if same := bytes.Equal(parts.Sum(nil), whole.Sum(nil)); !same || parts.most > whole.most/3 {
+		t.Errorf("the same text: %v; %d bytes of memory, and %d in one piece", same, parts.most, whole.most)
 	}
 }
 

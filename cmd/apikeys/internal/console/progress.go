@@ -11,9 +11,9 @@ import (
 )
 
 // quietTime is how long something may take before its progress is shown.
-const quietTime = 2 * time.Second
+const quietTime = time.Second
 
-// Progress shows how far something is that takes longer than two seconds. It writes one
+// Progress shows how far something is that takes longer than a second. It writes one
 // line again and again on a terminal, and nothing anywhere else.
 type Progress struct {
 	c     *Console
@@ -33,18 +33,31 @@ type Progress struct {
 // done.
 func (c *Console) Progress(what string) *Progress {
 	p := &Progress{c: c, what: what, began: c.Now()}
-	if fileOf(c.Err) != nil {
+	p.showSoon()
+	return p
+}
+
+// showSoon shows the line after quietTime, unless End comes first.
+func (p *Progress) showSoon() {
+	if fileOf(p.c.Err) == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.first = time.AfterFunc(quietTime, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.first = time.AfterFunc(quietTime, func() {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			if p.first != nil {
-				p.show()
-			}
-		})
-	}
-	return p
+		if p.first != nil {
+			p.show()
+		}
+	})
+}
+
+// Aside removes the line while write runs. It comes back if the work goes on for another second.
+func (p *Progress) Aside(write func()) {
+	p.End()
+	write()
+	p.showSoon()
 }
 
 // Done sets the number that is done.

@@ -13,9 +13,9 @@ import (
 	"github.com/creack/pty"
 )
 
-// TestWhatBringsNothingShowsThatItRuns checks that work shows a line after two seconds
+// TestWhatBringsNothingShowsThatItRuns checks that work shows a line after a second
 // even if nothing is done by then, such as with a server that hangs. Work that ends before
-// that shows none.
+// that shows none. Other output in between does not end it.
 func TestWhatBringsNothingShowsThatItRuns(t *testing.T) {
 	reader, terminal, err := pty.Open()
 	if err != nil {
@@ -26,7 +26,8 @@ func TestWhatBringsNothingShowsThatItRuns(t *testing.T) {
 		c := &Console{Err: terminal, Now: time.Now}
 		quick, slow := c.Progress("%d quick ..."), c.Progress("%d slow ...")
 		quick.End()
-		time.Sleep(quietTime + time.Second)
+		slow.Aside(func() {})
+		time.Sleep(time.Second)
 		synctest.Wait()
 		slow.End()
 	})

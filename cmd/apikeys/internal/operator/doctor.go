@@ -49,8 +49,9 @@ func doctor(ctx context.Context, s *session) error {
 	}
 	if s.Format == console.Table {
 		look.Urgent = func(found []advice.Finding) {
-			progress.End()
-			show(found)
+			if slices.ContainsFunc(found, func(f advice.Finding) bool { return !said[f.Advice] }) {
+				progress.Aside(func() { show(found) })
+			}
 		}
 	}
 	r, err := look.Examine(ctx)
