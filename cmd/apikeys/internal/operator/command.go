@@ -250,6 +250,7 @@ func (c *Command) Run(args []string) int {
 	return c.end(out, err, &circumstances{
 		flags: flags, server: client.Address(), addressFrom: where, tokenFrom: config.TokenVariable(),
 		mount: client.Mount(), commands: commands, interrupted: ctx.Err() != nil,
+		otherMounts: func() []string { return otherMounts(ctx, *config, client.Mount()) },
 	})
 }
 

@@ -26,6 +26,8 @@ type circumstances struct {
 	addressFrom string
 	// tokenFrom is the variable with the token, empty if that is from a login.
 	tokenFrom string
+	// otherMounts returns the engines to which the token has access instead of mount.
+	otherMounts func() []string
 	// interrupted means that the person has pressed Ctrl-C.
 	interrupted bool
 }
@@ -111,15 +113,18 @@ func (c *Command) fault(err error, in *circumstances) []string {
 		}
 		return []string{"your login to Vault has ended", "Log in again with `vault login`, and run the command once more."}
 	case engine.IsForbidden(err):
+		if others := in.otherMounts(); len(others) > 0 {
+			return []string{
+				fmt.Sprintf("there is no API keys engine at %s/ to which your token has access", in.mount),
+				"Give the path of the engine: -mount=" + strings.Join(others, " or -mount="),
+			}
+		}
 		op, path := engine.RequestOf(err)
 		policies := "policies operator.hcl and viewer.hcl, in"
 		if strings.HasPrefix(path, in.mount+"/handover/") {
 			policies = "policies handover.hcl and viewer.hcl, in" // handover.hcl gives access to each key, so no other policy includes it
 		}
-		lacks := "Its policy lacks this line:"
-		if in.mount != vaultclient.DefaultMount {
-			lacks = fmt.Sprintf("Is -mount=%s right? `vault secrets list` has the paths. If it is, its policy lacks this line:", in.mount)
-		}
+		lacks := fmt.Sprintf("Is -mount=%s right? `vault secrets list` has the paths. If it is, its policy lacks this line:", in.mount)
 		return append([]string{fmt.Sprintf("your token may not %s %s", op, path)}, append(said(err),
 			lacks, "", "    "+engine.PolicyFor(in.mount, err), "",
 			"Ask your Vault administrator to add it, or log in with `vault login` as a user who has it.",

@@ -48,6 +48,7 @@ func TestAnErrorSaysWhatIsSoAndHowToGoOn(t *testing.T) {
 		"a token that ended":   {"doctor", 403, ended, []string{"Vault does not know your token", "It is the one of VAULT_TOKEN"}},
 		"another mount":        {"keys -mount=team", 404, "no handler for route \\\"team/inventory\\\". route entry not found.", []string{"there is no API keys engine at team/", "-mount"}},
 		"a mistyped mount":     {"keys -mount=apikey", 403, denied, []string{"Is -mount=apikey right?"}},
+		"a forgotten mount":    {"keys", 403, denied, []string{"Is -mount=apikeys right?"}},
 		"a plugin without file": {"keys", 404, "no handler for route \\\"apikeys/inventory\\\". route entry not found.", []string{
 			"there is no API keys engine at apikeys/", "If that lists apikeys/, its plugin could not start", "vault operator step-down"}},
 		"a locked storage": {"incident note leak x", 500, "write incidentpart entry: cannot write to storage during setup", []string{
