@@ -32,6 +32,25 @@ type Key struct {
 	Used            time.Time `json:"last_used_time,omitzero" note:"with use"`
 	Health          string    `json:"health,omitempty" note:"with use"`
 	Unread          bool      `json:"use_unread,omitempty" note:"if the stored use cannot be read, so that the key may have been used later"`
+
+	CurrentCreated time.Time `json:"current_created_time,omitzero" note:"if the current version was created before it became active"`
+	// Planned is nil if the engine is too old to say, and so is BoundCIDRs.
+	Planned []Change `json:"planned,omitzero" sent:"with accepted_versions" note:"time, version and new state of each version that will become active or end"`
+
+	BoundCIDRs     []string  `json:"bound_cidrs,omitzero" note:"with use"`
+	RoleBoundCIDRs []string  `json:"role_bound_cidrs,omitempty" note:"with use"`
+	RotatedBy      string    `json:"rotated_by,omitempty" note:"with use: who created the current version by a rotation"`
+	RotationReason string    `json:"rotation_reason,omitempty" note:"with use"`
+	DisabledBy     string    `json:"disabled_by,omitempty" note:"with use: who disabled the key, or else its role"`
+	DisabledTime   time.Time `json:"disabled_time,omitzero" note:"with use"`
+	DisabledReason string    `json:"disabled_reason,omitempty" note:"with use"`
+}
+
+// Change is a state that a version will get by itself: active or retired.
+type Change struct {
+	Time    time.Time `json:"time"`
+	Version int       `json:"version"`
+	State   string    `json:"state"`
 }
 
 // Contact returns who is responsible for the key, according to its metadata.
@@ -40,9 +59,24 @@ func (k *Key) Contact() string { return k.Metadata["contact"] }
 // Customer returns the customer's own name, if the name of the key is only a short form of it.
 func (k *Key) Customer() string { return k.Metadata["original_name"] }
 
-// Belongs reports whether text is a part of the customer's own name or contact. text is in lower case.
+// Belongs reports whether text is a part of the customer's own name or contact, or a whole value of the other
+// metadata, such as a customer number. text is in lower case.
 func (k *Key) Belongs(text string) bool {
+	for _, value := range k.Metadata {
+		if strings.EqualFold(strings.TrimSpace(value), text) {
+			return true
+		}
+	}
 	return strings.Contains(strings.ToLower(k.Customer()), text) || strings.Contains(strings.ToLower(k.Contact()), text)
+}
+
+// Issued returns when the secret of the current version was created, from which its age counts. Unlike Since, a
+// rollback does not change it.
+func (k *Key) Issued() time.Time {
+	if since := k.Since(); k.CurrentCreated.IsZero() || since.Before(k.CurrentCreated) {
+		return since
+	}
+	return k.CurrentCreated
 }
 
 // Since returns the time since which the client has its present key. For a key without one,

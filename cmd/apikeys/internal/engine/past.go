@@ -44,13 +44,21 @@ func (c *Client) Usage(ctx context.Context, name string) (map[int]Usage, error) 
 	return answer.Versions, err
 }
 
-// Names returns at most limit names of keys, in order, that follow after.
-func (c *Client) Names(ctx context.Context, after string, limit int) ([]string, error) {
-	query := url.Values{"limit": {strconv.Itoa(limit)}}
-	if after != "" {
-		query.Set("after", after)
+// Names returns the names of all keys, or of those of a role, in order.
+func (c *Client) Names(ctx context.Context, role string) ([]string, error) {
+	const atOnce = 50_000 // about 2 MB
+	query := url.Values{"limit": {strconv.Itoa(atOnce)}}
+	if role != "" {
+		query.Set("role", role)
 	}
-	return c.api.List(ctx, "keys", query)
+	var all []string
+	for {
+		names, err := c.api.List(ctx, "keys", query)
+		if all = append(all, names...); err != nil || len(names) < atOnce {
+			return all, err
+		}
+		query.Set("after", names[atOnce-1])
+	}
 }
 
 // Incidents returns the ids of all incidents, and a summary of those that are not closed.

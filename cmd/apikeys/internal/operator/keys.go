@@ -78,7 +78,7 @@ var keyOrders = map[string]func(a, b *engine.Key) int{
 		return cmp.Or(strings.Compare(a.Role, b.Role), strings.Compare(a.Name, b.Name))
 	},
 	"age": func(a, b *engine.Key) int {
-		return cmp.Or(a.Since().Compare(b.Since()), strings.Compare(a.Name, b.Name))
+		return cmp.Or(a.Issued().Compare(b.Issued()), strings.Compare(a.Name, b.Name))
 	},
 	"used": func(a, b *engine.Key) int { return cmp.Or(a.Used.Compare(b.Used), strings.Compare(a.Name, b.Name)) },
 }
@@ -138,10 +138,10 @@ func showKeys(ctx context.Context, s *session, wish *keysWish) error {
 	if order != nil {
 		rows.WriteAll(len(all), func(i int) []string { return keyRow(s.Console, all[i], use) })
 	}
-	if wish.older.set {
+	if wish.older.set && shown > 0 {
 		s.Note("These are the keys that are older than %s.", console.Span(wish.older.Duration))
 	}
-	if wish.unused.set {
+	if wish.unused.set && shown > 0 {
 		s.Note("These are the keys that were not used for %s.", console.Span(wish.unused.Duration))
 	}
 	switch {
@@ -156,7 +156,7 @@ func showKeys(ctx context.Context, s *session, wish *keysWish) error {
 // wants reports whether k should be shown.
 func (w *keysWish) wants(k *engine.Key, now time.Time) bool {
 	switch {
-	case w.older.set && (k.Current == 0 || now.Sub(k.Since()) < w.older.Duration),
+	case w.older.set && (k.Current == 0 || now.Sub(k.Issued()) < w.older.Duration),
 		w.unused.set && (k.Unread || now.Sub(usedOrKnownSince(k)) < w.unused.Duration),
 		w.uncollected && (k.Collected || k.Current == 0),
 		w.imported && (k.CurrentImported == nil || !*k.CurrentImported):
@@ -195,7 +195,7 @@ func keyRows(c *console.Console, keys []engine.Key, use bool) [][]string {
 }
 
 func keyRow(c *console.Console, k *engine.Key, use bool) []string {
-	row := []string{cmp.Or(k.Name, k.KeyID), k.Role, k.State, versionText(k.Current), c.Age(k.Since()), console.Date(k.Rotates), k.Contact()}
+	row := []string{cmp.Or(k.Name, k.KeyID), k.Role, k.State, versionText(k.Current), c.Age(k.Issued()), console.Date(k.Rotates), k.Contact()}
 	if !use {
 		return row
 	}

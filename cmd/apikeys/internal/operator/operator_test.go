@@ -295,7 +295,7 @@ func TestAReportHasTheAgeOfEachKeyAndWhatEnded(t *testing.T) {
 	for format, words := range map[string][]string{
 		"csv ":  {"acme,partner,active,2,", ",400,yes,2026-02-01 10:00,periodic,overlap over", ",10,no,,,", "gone,partner,deleted,none,,,no,"},
 		"table": {"Complete since 2026-01-05 00:00 UTC", "A key is too old after 90d.", "400   yes", "overlap over", "deleted"},
-		"csv":   {"Complete since", "Key,Role,State", "gone,partner,deleted", "compromised: =1+1"},
+		"csv":   {",90d,2026-01-05 00:00,", "\uFEFFKey,Role,State", "gone,partner,deleted", "compromised: =1+1"},
 		"html":  {"<th scope=\"col\">Key</th>", "&lt;b&gt;left&lt;/b&gt;"},
 		"json":  {`"complete_since": "2026-01-05T00:00:00Z"`, `"exception": true`, `"created_by": "=jane"`, `"contact": "ops@acme.example"`},
 	} {
@@ -314,7 +314,7 @@ func TestAReportHasTheAgeOfEachKeyAndWhatEnded(t *testing.T) {
 	trial := object{"name": "trial", "role": "partner", "state": "active", "current_version": 1, "scopes": []string{}, "created_by": "joe", "expire_time": "2026-03-01T00:00:00Z"}
 	vault(t, map[string]any{"inventory": append(pages, object{"keys": []any{old, trial}}), "evidence": object{}})
 	_, out, _ := typed("report -format=csv", "")
-	for _, want := range []string{",'=jane,never,orders:read @all,2", ",ops@acme.example\n", ",not recorded,never,not recorded,never,'=Old & Co.,\n", ",joe,2026-03-01 00:00,none,never,,\n"} {
+	for _, want := range []string{",'=jane,never,orders:read @all,2", ",ops@acme.example,", ",not recorded,never,not recorded,never,'=Old & Co.,,not recorded,", ",joe,2026-03-01 00:00,none,never,,,"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the spreadsheet has no %q:\n%s", want, out)
 		}

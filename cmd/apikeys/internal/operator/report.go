@@ -11,6 +11,7 @@ import (
 	"flag"
 	"html"
 	"html/template"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -64,6 +65,14 @@ type auditRow struct {
 	Unread    bool      `json:"use_unread,omitempty"`
 	Customer  string    `json:"customer,omitempty"`
 	Contact   string    `json:"contact,omitempty"`
+	// A request must come from BoundCIDRs and from RoleBoundCIDRs, if they are not empty.
+	BoundCIDRs     []string  `json:"bound_cidrs,omitzero"`
+	RoleBoundCIDRs []string  `json:"role_bound_cidrs,omitempty"`
+	RotatedBy      string    `json:"rotated_by,omitempty"`
+	RotationReason string    `json:"rotation_reason,omitempty"`
+	DisabledBy     string    `json:"disabled_by,omitempty"`
+	DisabledTime   time.Time `json:"disabled_time,omitzero"`
+	DisabledReason string    `json:"disabled_reason,omitempty"`
 }
 
 // stateDeleted is the state in the row of a deleted key.
@@ -75,9 +84,9 @@ func reportCommand() *Command {
 		name: "report", synopsis: "Writes evidence for an audit: who created each key, what it can access, and which versions ended", reads: true,
 		values: map[string]suggestion{"role": roleNames},
 		text: `
-  Lists all keys, including deleted ones, with their age, owner, scopes, last use and
-  end, who created them, and when, by whom and why the previous version ended. The first
-  line has the start of complete data.
+  Lists all keys, including deleted ones, with their age, owner, scopes, addresses, last
+  use and end, who created, rotated or disabled them, and when, by whom and why the
+  previous version ended. It also says since when the data is complete.
 
       $ apikeys report -max-age=90d -format=csv > keys.csv
 `,
@@ -170,11 +179,13 @@ func boolOrder(b bool) int {
 }
 
 func (w *auditWish) row(k *engine.Key, e engine.Ended, now time.Time) *auditRow {
-	age := now.Sub(k.Since())
+	age := now.Sub(k.Issued())
 	return &auditRow{
-		Name: cmp.Or(k.Name, k.KeyID), Role: k.Role, State: k.State, Version: k.Current, Since: k.Since(), Days: int(age / (24 * time.Hour)),
+		Name: cmp.Or(k.Name, k.KeyID), Role: k.Role, State: k.State, Version: k.Current, Since: k.Issued(), Days: int(age / (24 * time.Hour)),
 		Exception: w.maxAge.set && k.Current > 0 && age > w.maxAge.Duration, Ended: e.Ended, By: e.By, Why: reasonOf(e),
 		CreatedBy: k.CreatedBy, Expires: k.Expires, Scopes: k.Scopes, Used: k.Used, Unread: k.Unread, Customer: k.Customer(), Contact: k.Contact(),
+		BoundCIDRs: k.BoundCIDRs, RoleBoundCIDRs: k.RoleBoundCIDRs, RotatedBy: k.RotatedBy, RotationReason: k.RotationReason,
+		DisabledBy: k.DisabledBy, DisabledTime: k.DisabledTime, DisabledReason: k.DisabledReason,
 	}
 }
 
@@ -197,7 +208,7 @@ func (a *audit) write(s *session) error {
 	}
 	switch s.Format {
 	case formatCSV:
-		return a.writeCSV(s, head)
+		return a.writeCSV(s)
 	case formatHTML:
 		out := bufio.NewWriter(s.Out) // a template writes in very small pieces
 		err := auditPage.Execute(out, map[string]any{"Head": head, "Header": a.header(), "Rows": a.rowsHTML})
@@ -228,15 +239,17 @@ func (a *audit) rowsHTML(yield func(template.HTML) bool) {
 // auditColumns are the columns of a spreadsheet. In a table for people, the one that marks
 // old keys is left out if no maximum age was given.
 var auditColumns = []string{"Key", "Role", "State", "Version", "Since", "Days", tooOld, "Last version ended", "By", "Why",
-	"Made by", "Ends", "Scopes", "Last used", "Customer", "Contact"}
+	"Made by", "Ends", "Scopes", "Last used", "Customer", "Contact", "Allowed addresses", "Rotated by", "Why rotated", "Disabled", "Disabled by", "Why disabled"}
 
 const tooOld = "Too old"
 
-// writeCSV writes the report for spreadsheets and scripts. The columns are always the same,
-// an age is a number, and unknown values are empty cells.
-func (a *audit) writeCSV(s *session, head string) error {
+// writeCSV writes the report for spreadsheets and scripts. The columns are always the same, an age is a number,
+// and unknown values are empty cells. The last ones are about the report, because the header must be the first line.
+func (a *audit) writeCSV(s *session) error {
+	_, err := io.WriteString(s.Out, "\uFEFF") // without this mark, Excel does not read UTF-8
 	w := csv.NewWriter(s.Out)
-	err := errors.Join(w.Write([]string{head}), w.Write(auditColumns))
+	err = cmp.Or(err, w.Write(slices.Concat(auditColumns, []string{"Max age", "Complete since (UTC)", "Report made (UTC)"})))
+	about := []string{a.MaxAge, date(a.Complete), date(a.Made)}
 	for i := range a.Keys {
 		r := a.Keys[i]
 		old := "no"
@@ -246,7 +259,7 @@ func (a *audit) writeCSV(s *session, head string) error {
 		case r.Exception:
 			old = "yes"
 		}
-		row := append([]string{r.Name, r.Role, r.State, versionText(r.Version), date(r.Since), r.days(), old, date(r.Ended), r.By, r.Why}, r.facts()...)
+		row := slices.Concat([]string{r.Name, r.Role, r.State, versionText(r.Version), date(r.Since), r.days(), old, date(r.Ended), r.By, r.Why}, r.facts(), about)
 		for i := range row {
 			row[i] = cell(row[i])
 		}
@@ -288,7 +301,7 @@ func (a *audit) cells(i int) []string {
 func (r *auditRow) facts() []string {
 	const unknown = "not recorded"
 	if r.State == stateDeleted {
-		return make([]string, 6)
+		return make([]string, len(auditColumns)-slices.Index(auditColumns, "Made by"))
 	}
 	scopes := unknown
 	if r.Scopes != nil {
@@ -298,7 +311,23 @@ func (r *auditRow) facts() []string {
 	if r.Unread {
 		used = "unknown"
 	}
-	return []string{cmp.Or(r.CreatedBy, unknown), orNever(r.Expires), scopes, used, r.Customer, r.Contact}
+	addresses, ofRole := strings.Join(r.BoundCIDRs, " "), strings.Join(r.RoleBoundCIDRs, " ")
+	switch {
+	case r.BoundCIDRs == nil:
+		addresses = unknown
+	case addresses != "" && ofRole != "":
+		addresses += ", within " + ofRole
+	default:
+		addresses = cmp.Or(addresses, ofRole, "any")
+	}
+	disabledBy := r.DisabledBy
+	if r.State == "disabled" {
+		disabledBy = cmp.Or(disabledBy, unknown)
+	}
+	return []string{
+		cmp.Or(r.CreatedBy, unknown), orNever(r.Expires), scopes, used, r.Customer, r.Contact,
+		addresses, r.RotatedBy, r.RotationReason, date(r.DisabledTime), disabledBy, r.DisabledReason,
+	}
 }
 
 func orNever(t time.Time) string { return cmp.Or(date(t), "never") }

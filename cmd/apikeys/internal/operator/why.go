@@ -5,6 +5,7 @@ package operator
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/advice"
@@ -46,7 +47,7 @@ func customerKey(ctx context.Context, s *session, text string) (string, error) {
 	if len(found) > 1 {
 		names := make([]string, len(found))
 		for i := range found {
-			names[i] = found[i].Name
+			names[i] = withCustomer(found[i].Name, found[i].Metadata)
 		}
 		more := ""
 		if len(names) == most {
@@ -93,25 +94,48 @@ func why(ctx context.Context, s *session, name string) error {
 		}
 	}
 	id, err := s.engine.Identify(ctx, what, name)
+	known := err == nil && (id.KeyID != "" || id.Name != "")
+	if engine.IsMissing(err) && what == "name" || err == nil && !known {
+		deleted, err := s.advisor().Deleted(ctx, name)
+		if err != nil {
+			return err
+		}
+		if deleted != nil {
+			progress.End()
+			return showWhy(s, deleted.Name, "NOT_FOUND", []advice.Advice{deleted.Advice})
+		}
+	}
 	if what == "name" && (engine.IsMissing(err) || engine.IsUnfit(err)) {
 		reason, _, _ := strings.Cut(engine.Reason(err), ";") // the rest speaks of fields
 		if engine.IsUnfit(err) {
 			reason = fmt.Sprintf("no customer has %q in their name or contact", name)
 		}
-		return fmt.Errorf("%s. `%s` lists all, and `%s` reads an API key itself", reason, s.commands.Apikeys("keys"), s.commands.Apikeys("why", "-"))
+		return fmt.Errorf("%s. `%s` lists all, and `%s` reads an API key itself. `%s` also has keys that were deleted more than %d days ago",
+			reason, s.commands.Apikeys("keys"), s.commands.Apikeys("why", "-"), s.commands.Apikeys("report"), advice.DeletedDays)
 	}
 	if err != nil {
 		return err
 	}
-	if id.KeyID == "" && id.Name == "" {
-		return fmt.Errorf("no key of this mount has or had this API key (%s): it is mistyped, cut off, or belongs elsewhere", id.Code)
+	if !known {
+		return fmt.Errorf("no key of this mount has this API key (%s): it is mistyped, cut off, or belongs elsewhere. "+
+			"If it was imported, its key may have been deleted: `%s` finds that by its name", id.Code, s.commands.Apikeys("why", "NAME"))
 	}
-	all, err := explain(ctx, s, id)
+	all, err := s.advisor().Identified(ctx, id)
 	if err != nil {
 		return err
+	}
+	if what == "name" {
+		if similar := similarKeys(ctx, s, id.Name); len(similar) > 0 {
+			all = append(all, advice.Advice{Text: fmt.Sprintf("This is about %s. Similar names: %s.",
+				withCustomer(id.Name, id.Metadata), strings.Join(similar, ", "))})
+		}
 	}
 	progress.End()
-	if done, err := s.Data(map[string]any{"name": id.Name, "code": id.Code, "advice": all}); done {
+	return showWhy(s, id.Name, id.Code, all)
+}
+
+func showWhy(s *session, name, code string, all []advice.Advice) error {
+	if done, err := s.Data(map[string]any{"name": name, "code": code, "advice": all}); done {
 		return err
 	}
 	for _, a := range all {
@@ -123,30 +147,29 @@ func why(ctx context.Context, s *session, name string) error {
 	return nil
 }
 
-// explain returns why a key is refused, or will be, and what helps.
-func explain(ctx context.Context, s *session, id *engine.Identity) ([]advice.Advice, error) {
-	if id.Name == "" {
-		return []advice.Advice{{Text: fmt.Sprintf("This is a leased key of the role %s, with the key_id %s. Its verification returns %s.", id.Role, id.KeyID, id.Code)}}, nil
-	}
-	k, err := s.engine.Key(ctx, id.Name)
-	if engine.IsMissing(err) {
-		return []advice.Advice{{Text: fmt.Sprintf("The key %s was deleted. Its verification returns %s.", id.Name, id.Code)}}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	rollover, err := s.engine.Rollover(ctx, id.Name)
-	if engine.IsMissing(err) || engine.IsForbidden(err) {
-		rollover, err = nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	all := s.advisor().Explain(ctx, id, k, rollover)
-	if all[0].Command == "" { // nobody is refused now
-		if later, ok := s.advisor().Overlap(id, k); ok {
-			all = append(all, later)
+// similarKeys returns the first keys that may be meant instead of name, with their customers. An import gives
+// Müller and Muller the names muller and Muller, or adds a number to one of them. It returns nothing if the token
+// may not list keys.
+func similarKeys(ctx context.Context, s *session, name string) (similar []string) {
+	const most = 5
+	pattern := regexp.MustCompile(`(?i)^` + regexp.QuoteMeta(name) + `(-\d)?$`)
+	names, _ := s.engine.Names(ctx, "")
+	for _, other := range names {
+		if other == name || len(similar) == most || !pattern.MatchString(other) {
+			continue
 		}
+		if k, err := s.engine.Key(ctx, other); err == nil {
+			other = withCustomer(other, k.Metadata)
+		}
+		similar = append(similar, other)
 	}
-	return all, nil
+	return similar
+}
+
+// withCustomer returns the name of a key, and that of its customer if it is another.
+func withCustomer(name string, metadata map[string]string) string {
+	if customer := (&engine.Key{Metadata: metadata}).Customer(); customer != "" {
+		return name + " (" + customer + ")"
+	}
+	return name
 }

@@ -102,7 +102,7 @@ func TestWhyFindsACustomerByTheirOwnName(t *testing.T) {
 		t.Errorf("watch: exit %d, %s", code, &errs)
 	}
 	errs.Reset()
-	if code := Commands(Streams{In: strings.NewReader(""), Out: &errs, Err: &errs})["why"].Run([]string{"Köhler"}); code != exitFailed || !strings.Contains(errs.String(), "kohler, kohler-2") {
+	if code := Commands(Streams{In: strings.NewReader(""), Out: &errs, Err: &errs})["why"].Run([]string{"Köhler"}); code != exitFailed || !strings.Contains(errs.String(), "kohler (Köhler Reisen e.K.), kohler-2 (Köhler Bau)") {
 		t.Errorf("exit %d, %s", code, &errs)
 	}
 	errs.Reset()

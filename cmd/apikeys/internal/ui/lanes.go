@@ -186,7 +186,10 @@ func (l *lanes) RoomAfter() bool { return l.Now < 70 }
 
 // NowAnchor returns the alignment that keeps "now" inside the picture.
 func (l *lanes) NowAnchor() string {
-	if l.Now > 95 {
+	switch {
+	case l.Now < 10:
+		return "start"
+	case l.Now > 90:
 		return "end"
 	}
 	return "middle"

@@ -3,8 +3,10 @@
 package ui
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -22,7 +24,7 @@ type overview struct {
 	Days         []day
 	// Keys is the number of keys. Unread is the number of rollovers whose ends are missing.
 	Keys, Unread int
-	// Looking is set while the page has only the urgent findings.
+	// Looking is set while the page has only the urgent findings, if any.
 	Looking bool
 }
 
@@ -40,7 +42,7 @@ type finding struct {
 var urgencies = map[advice.Urgency]string{advice.Urgent: "Now", advice.Soon: "Soon", advice.Someday: "When you have time"}
 
 func (s *server) overview(ctx context.Context, q *question) (any, error) {
-	o, coming := &overview{}, &week{from: s.now().UTC()}
+	o, coming := &overview{}, &week{from: s.now().UTC(), events: map[[2]string]event{}}
 	look := &advice.Advisor{Engine: q.engine, Commands: s.commands, Now: s.now}
 	look.Done = func(n int) { q.progress(fmt.Sprintf("%d of %d checks done ...", n, advice.Checkups)) }
 	look.Keys = func(page []engine.Key) {
@@ -49,16 +51,16 @@ func (s *server) overview(ctx context.Context, q *question) (any, error) {
 		q.progress(console.Plural(o.Keys, "key") + " read ...")
 	}
 	look.Urgent = func(found []advice.Finding) { // the other checks may read every key, which takes a while
-		if len(found) > 0 {
-			q.first = &overview{Groups: s.byUrgency(found), Count: len(found), Looking: true}
-		}
+		q.first = &overview{Groups: s.byUrgency(found), Count: len(found), Looking: true}
 	}
 	look.Rollovers = coming.rollover
 	report, err := look.Examine(ctx)
 	if err != nil {
 		return nil, err
 	}
-	o.Groups, o.Unread = s.byUrgency(report.Findings), report.Unread
+	if o.Groups = s.byUrgency(report.Findings); !coming.hasEnds {
+		o.Unread = report.Unread
+	}
 	o.Count, o.Well, o.Unseen, o.Days = len(report.Findings), report.Well, report.Unseen, coming.days(s)
 	return o, nil
 }
@@ -83,51 +85,71 @@ const dayEvents = 5
 
 // week collects what will happen by itself in the next days.
 type week struct {
-	from   time.Time
-	events []event
+	from time.Time
+	// events are by key and text, because the end of a version is both in its rollover and in its key.
+	events map[[2]string]event
+	// hasEnds is set if the keys say when their versions end. With an older engine, only rollovers do.
+	hasEnds bool
 }
 
 // event is something that will happen to a key.
 type event struct {
-	At   moment
-	Key  string
-	What string
+	At        moment
+	Key, What string
+	// Name is that of the customer, or else of the key.
+	Name string
+	// kind is a noun for such events.
+	kind string
 	time time.Time
 }
 
-// day has the first events of a day, and the number of the others.
+// day has the first events of a day, and how many others of each kind there are.
 type day struct {
 	Title  string
 	Events []event
-	More   int
+	More   []string
+	others map[string]int
 }
 
-func (w *week) add(at time.Time, key, what string) {
+func (w *week) add(at time.Time, k *engine.Key, kind, what string) {
 	if advice.IsAhead(at, w.from) {
-		w.events = append(w.events, event{time: at, Key: key, What: what})
+		w.events[[2]string{k.Name, what}] = event{time: at, Key: k.Name, Name: cmp.Or(k.Customer(), k.Name), kind: kind, What: what}
 	}
 }
 
 func (w *week) keys(page []engine.Key) {
 	for i := range page {
 		k := &page[i]
+		w.hasEnds = w.hasEnds || k.Planned != nil
 		if k.State == "disabled" || k.State == "expired" {
 			continue // it neither rotates nor ends
 		}
-		w.add(k.Rotates, k.Name, "gets a new version")
-		w.add(k.Expires, k.Name, "expires")
+		w.add(k.Rotates, k, "rotation", "gets a new version")
+		w.add(k.Expires, k, "key expiration", "expires")
+		for _, c := range k.Planned {
+			if c.State == "active" {
+				w.add(c.Time, k, "activation", fmt.Sprintf("version %d becomes the current one", c.Version))
+			} else {
+				w.ends(c.Time, k, c.Version)
+			}
+		}
 	}
 }
 
 func (w *week) rollover(name string, r *engine.Rollover) {
-	w.add(r.Deadline, name, fmt.Sprintf("version %d ends", r.From))
+	w.ends(r.Deadline, &engine.Key{Name: name}, r.From)
+}
+
+func (w *week) ends(at time.Time, k *engine.Key, version int) {
+	w.add(at, k, "version end", fmt.Sprintf("version %d ends", version))
 }
 
 // days returns the days on which something happens.
 func (w *week) days(s *server) []day {
-	slices.SortStableFunc(w.events, func(a, b event) int { return a.time.Compare(b.time) })
 	var days []day
-	for _, e := range w.events {
+	for _, e := range slices.SortedFunc(maps.Values(w.events), func(a, b event) int {
+		return cmp.Or(a.time.Compare(b.time), cmp.Compare(a.Key, b.Key), cmp.Compare(a.What, b.What))
+	}) {
 		title := e.time.UTC().Format("Monday, 2 January")
 		switch int(e.time.Sub(w.from.Truncate(24*time.Hour)) / (24 * time.Hour)) {
 		case 0:
@@ -136,15 +158,20 @@ func (w *week) days(s *server) []day {
 			title = "Tomorrow"
 		}
 		if len(days) == 0 || days[len(days)-1].Title != title {
-			days = append(days, day{Title: title})
+			days = append(days, day{Title: title, others: map[string]int{}})
 		}
 		last := &days[len(days)-1]
 		if len(last.Events) == dayEvents {
-			last.More++
+			last.others[e.kind]++
 			continue
 		}
 		e.At = s.at(e.time)
 		last.Events = append(last.Events, e)
+	}
+	for i := range days {
+		for _, kind := range slices.Sorted(maps.Keys(days[i].others)) {
+			days[i].More = append(days[i].More, console.Plural(days[i].others[kind], "more "+kind))
+		}
 	}
 	return days
 }

@@ -39,7 +39,8 @@ func (s *server) explain(err error, q *question) *problem {
 		return &problem{Title: "Your token has ended", Text: "Log in again in a terminal. This page then uses the new token.", Command: "vault login"}
 	case engine.IsForbidden(err):
 		return &problem{Title: "Your token may not read this",
-			Text: "Vault says: " + reason + ". These pages need the example policy viewer. Ask your Vault administrator for it, and log in again.", Command: "vault login"}
+			Text: "Vault says: " + reason + ". These pages need the example policy viewer. Ask your Vault administrator for it, and log in again. " +
+				"If the engine is not at " + s.commands.Mount + "/, start this command again with its path as -mount.", Command: "vault login"}
 	case engine.IsUnmounted(err):
 		return &problem{Title: "There is no engine at " + s.commands.Mount + "/",
 			Text: "Start this command again with the -mount at which it is enabled. This lists them. If it has this one, its plugin could not start on the leader: " +

@@ -3,7 +3,9 @@
 package ui
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/advice"
@@ -14,8 +16,6 @@ import (
 const (
 	// mostFound is how many keys a search shows.
 	mostFound = 20
-	// namesAtOnce is how many names one request asks for, which is about 2 MB.
-	namesAtOnce = 50_000
 	// leastPasted is the length from which on a text may be an API key. The name of a key
 	// that was found is never sent as an API key.
 	leastPasted = 16
@@ -31,6 +31,8 @@ type searchPage struct {
 	// Pasted says whose API key was pasted, and Why whether its client is refused.
 	Pasted *engine.Identity
 	Why    []advice.Advice
+	// Deleted is the name of the key if the API key is of one that was deleted.
+	Deleted string
 	// Leak is the command to use if that key has leaked.
 	Leak string
 	// Forget means that the text may have been a key, and that the page must remove it.
@@ -44,10 +46,10 @@ type searchPage struct {
 
 type foundKey struct {
 	Name, Role, Customer, Contact, State string
-	Since                                moment
+	Since, Used                          moment
 }
 
-// search finds keys by a part of their name, or of the customer's own name and contact. A text that is no name may be the id of a key,
+// search finds keys by a part of their name, or by their customer. A text that is no name may be the id of a key,
 // or an API key that somebody has found.
 func (s *server) search(ctx context.Context, q *question) (any, error) {
 	text := strings.TrimSpace(q.Text)
@@ -58,86 +60,79 @@ func (s *server) search(ctx context.Context, q *question) (any, error) {
 	}
 	p := &searchPage{More: more, Everything: text == "", Unlisted: unlisted}
 	if len(names) == 0 && text != "" {
-		if err := s.identify(ctx, q, text, p); err != nil || p.Pasted != nil || p.Only != "" || p.Unlisted {
+		if err := s.identify(ctx, q, text, p); err != nil || p.Pasted != nil || p.Deleted != "" || p.Only != "" || p.Unlisted {
 			return p, err
 		}
-		return p, s.ofCustomer(ctx, q, text, p)
+	}
+	// This reads all keys. It is worth that if no name matches, or if a customer number may be in a name by chance.
+	if text != "" && (len(names) == 0 || !more && !strings.EqualFold(names[0], text) && strings.ContainsAny(text, "0123456789")) {
+		found, err := q.engine.OfCustomer(ctx, text, mostFound+1, func(n int) { q.progress(console.Plural(n, "key") + " read ...") })
+		if err != nil && !engine.IsForbidden(err) && !engine.IsMissing(err) {
+			return nil, err
+		}
+		var customers []string
+		for i := range found {
+			if !slices.Contains(names, found[i].Name) {
+				customers = append(customers, found[i].Name)
+			}
+		}
+		names = append(customers, names...)
+		names, p.More = names[:min(len(names), mostFound)], len(names) > mostFound
+		p.Forget = p.Forget && len(names) == 0
 	}
 	if len(names) == 1 {
 		p.Only = names[0]
 		return p, nil
 	}
-	found := make([]foundKey, len(names))
-	err = engine.Each(ctx, len(names), func(ctx context.Context, i int) error {
-		found[i].Name = names[i]
-		k, err := q.engine.Key(ctx, names[i])
-		if engine.IsMissing(err) || engine.IsForbidden(err) {
-			return nil // only its name is known
-		}
-		if err == nil {
-			k.State = stateOf(k)
-			found[i] = s.found(&k.Key)
-		}
-		return err
-	})
-	p.Found = found
+	p.Found, err = s.rowsOf(ctx, q, names)
 	return p, err
 }
 
-// ofCustomer finds keys by the customer's own name or contact, which needs all keys.
-func (s *server) ofCustomer(ctx context.Context, q *question, text string, p *searchPage) error {
-	found, err := q.engine.OfCustomer(ctx, text, mostFound+1, func(n int) { q.progress(console.Plural(n, "key") + " read ...") })
-	if engine.IsForbidden(err) || engine.IsMissing(err) {
-		return nil // the page says that nothing is found by a name
+// rowsOf reads the rows of these keys. One key that cannot be read, such as a damaged one, hides no others.
+func (s *server) rowsOf(ctx context.Context, q *question, names []string) ([]foundKey, error) {
+	rows, faults := make([]foundKey, len(names)), make([]error, len(names))
+	_ = engine.Each(ctx, len(names), func(ctx context.Context, i int) error {
+		k, err := q.engine.Key(ctx, names[i])
+		switch {
+		case err == nil:
+			k.State = stateOf(k)
+			for _, v := range k.Versions {
+				k.Used = maxTime(k.Used, v.Used)
+			}
+			rows[i] = s.found(&k.Key)
+		case engine.IsMissing(err), engine.IsForbidden(err):
+			rows[i].Name = names[i] // only that is known
+		default:
+			rows[i], faults[i] = foundKey{Name: names[i], State: "cannot be read"}, err
+		}
+		return nil
+	})
+	if len(names) > 0 && !slices.Contains(faults, nil) {
+		return nil, faults[0]
 	}
-	if p.More = len(found) > mostFound; p.More {
-		found = found[:mostFound]
-	}
-	for i := range found {
-		p.Found = append(p.Found, s.found(&found[i]))
-	}
-	if len(found) == 1 {
-		p.Only = found[0].Name
-	}
-	p.Forget = p.Forget && len(found) == 0
-	return err
+	return rows, nil
 }
 
 // found returns the row of a key.
 func (s *server) found(k *engine.Key) foundKey {
-	return foundKey{Name: k.Name, Role: k.Role, Customer: k.Customer(), Contact: k.Contact(), State: k.State, Since: s.at(k.Since())}
+	return foundKey{
+		Name: cmp.Or(k.Name, k.KeyID), Role: k.Role, Customer: k.Customer(), Contact: k.Contact(), State: k.State, Since: s.at(k.Since()), Used: s.at(k.Used),
+	}
 }
 
 // findNames returns the first names that contain text. A name that is equal to text comes
 // first.
 func findNames(ctx context.Context, c *engine.Client, text string) (found []string, more bool, err error) {
-	for after := ""; ; {
-		limit := namesAtOnce
-		if text == "" {
-			limit = mostFound + 1
+	names, err := c.Names(ctx, "")
+	for _, name := range names {
+		switch lower := strings.ToLower(name); {
+		case lower == text:
+			found = append([]string{name}, found...)
+		case strings.Contains(lower, text):
+			found = append(found, name)
 		}
-		names, err := c.Names(ctx, after, limit)
-		if err != nil {
-			return nil, false, err
-		}
-		for _, name := range names {
-			lower := strings.ToLower(name)
-			switch {
-			case !strings.Contains(lower, text):
-			case lower == text && text != "":
-				found = append([]string{name}, found...)
-			default:
-				found = append(found, name)
-			}
-		}
-		if len(found) > mostFound {
-			return found[:mostFound], true, nil
-		}
-		if len(names) < limit {
-			return found, false, nil
-		}
-		after = names[len(names)-1]
 	}
+	return found[:min(len(found), mostFound)], len(found) > mostFound, err
 }
 
 // identify asks the engine whose key text is, or which key has it as its id.
@@ -149,36 +144,35 @@ func (s *server) identify(ctx context.Context, q *question, text string, p *sear
 	case p.Unlisted:
 		what = "name"
 	}
+	look := &advice.Advisor{Engine: q.engine, Commands: s.commands, Now: s.now}
 	id, err := q.engine.Identify(ctx, what, text)
-	if engine.IsUnfit(err) || engine.IsMissing(err) || err == nil && id.KeyID == "" {
-		return nil // it is neither a key nor an id
-	}
-	if err != nil {
-		return err
-	}
-	p.Pasted, p.Leak = id, s.commands.Apikeys("incident", "open")
-	if id.Name == "" {
-		p.Why = []advice.Advice{{Text: "It has no name, because it lives by a lease. A request with it is answered with " + id.Code + "."}}
-		return nil
-	}
-	k, err := q.engine.Key(ctx, id.Name)
 	switch {
-	case engine.IsMissing(err):
-		p.Why = []advice.Advice{{Text: "The key was deleted, and so it is refused."}}
-		return nil
+	case engine.IsUnfit(err), engine.IsMissing(err):
+		return nil // it is neither a key nor an id
 	case err != nil:
 		return err
-	case what != "api_key":
+	case id.KeyID == "" && id.Code == "NOT_FOUND":
+		deleted, err := look.Deleted(ctx, text)
+		if deleted != nil {
+			p.Deleted, p.Why = deleted.Name, []advice.Advice{deleted.Advice}
+		}
+		return err
+	case id.KeyID == "":
+		return nil
+	case what != "api_key" && id.Name != "":
 		p.Only = id.Name
 		return nil
 	}
-	look := &advice.Advisor{Engine: q.engine, Commands: s.commands, Now: s.now}
-	p.Why = look.Explain(ctx, id, k, nil)
-	return nil
+	p.Pasted, p.Leak = id, s.commands.Apikeys("incident", "open")
+	p.Why, err = look.Identified(ctx, id)
+	return err
 }
 
-// stateOf returns the state of a key in the words of the inventory.
+// stateOf returns the state of a key in the words of the inventory. An older engine does not say it.
 func stateOf(k *engine.KeyDetail) string {
+	if k.State != "" {
+		return k.State
+	}
 	if !k.Enabled {
 		return "disabled"
 	}

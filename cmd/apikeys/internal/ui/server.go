@@ -33,7 +33,7 @@ const (
 	maxBody = 16 << 10
 	// progressAfter is the time until the page gets the first progress of a slow answer,
 	// and between one progress and the next.
-	progressAfter = 2 * time.Second
+	progressAfter = time.Second
 )
 
 // server answers the browser.

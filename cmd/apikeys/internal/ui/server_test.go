@@ -187,11 +187,11 @@ func TestEachPageAsksForWhatItShows(t *testing.T) {
 		{"incident", "git-4711", "", `About <a href="#/keys/hooli">hooli</a> and 2 more.`, []string{"incidents/git-4711"}},
 		{"search", "", "ACM", `data-only href="#/keys/acme"`, []string{"list keys"}},
 		{"search", "", "l", "api-team@hooli.example", []string{"keys/globex", "keys/hooli", "keys/umbrella", "list keys"}},
-		{"search", "", " " + leaked + "\n", "This is a key of acme", []string{"identify", "keys/acme", "list keys"}},
+		{"search", "", " " + leaked + "\n", "Its version 1 is accepted until 2026-03-14 07:20", []string{"identify", "keys/acme", "list keys", "rollovers/acme"}},
 		{"search", "", "no-such-customer-anywhere", "data-forget>No key found", []string{"identify", "inventory", "list keys"}},
 		{"search", "", "Globex Köhler", `data-only href="#/keys/globex"`, []string{"identify", "inventory", "list keys"}},
 		{"search", "", "ops@Globex", `data-only href="#/keys/globex"`, []string{"identify", "inventory", "list keys"}},
-		{"keys", "", "", `Globex Köhler e.K.</span>`, []string{"inventory"}},
+		{"keys", "", "", `Globex Köhler e.K.</span>`, []string{"keys/acme", "keys/globex", "keys/hooli", "keys/initech", "keys/umbrella", "list keys", "list roles"}},
 		{"search", "", "", "peter@initech.example", []string{"keys/acme", "keys/globex", "keys/hooli", "keys/initech", "keys/umbrella", "list keys"}},
 	} {
 		w.set(func() { w.asked = nil })
@@ -330,7 +330,7 @@ func TestAnIncidentIsShownAsItStands(t *testing.T) {
 	}
 }
 
-// TestALongLookSaysHowFarItIs uses a Vault that takes two seconds for each answer.
+// TestALongLookSaysHowFarItIs uses a Vault that takes a second for each answer.
 func TestALongLookSaysHowFarItIs(t *testing.T) {
 	w := newWorld(t)
 	s := w.server(t)

@@ -11,6 +11,11 @@ const searches = [""];
 // shownAt is when the page that is there was read.
 let shownAt = 0;
 let asking = new AbortController();
+// places has where the reader was on each page that was left, by the visit in the state of its history entry.
+// The browser cannot restore that, because a page is read again.
+const places = new Map();
+let visit = null;
+history.scrollRestoration = "manual";
 
 // pages are by the first part of an address.
 const pages = { "": "overview", all: "keys", keys: "key", rollovers: "rollovers", incidents: "incidents", search: "search" };
@@ -115,10 +120,23 @@ function plain(text) {
   }
 }
 
+// move notes the place on the page that is left, and returns that of the one in the address, if it has one.
+function move() {
+  if (visit) {
+    places.set(visit, { top: scrollY, link: document.activeElement.closest("main a")?.getAttribute("href") });
+  }
+  visit = null; // until the next page is there
+  if (!history.state) {
+    history.replaceState({ visit: crypto.randomUUID() }, "");
+  }
+  return places.get(history.state.visit);
+}
+
 // show shows what the address says; again is true for the page that is there already.
 async function show(again) {
   const [place, name = ""] = location.hash.slice(2).split("/").map(plain);
   const page = place === "incidents" && name ? "incident" : (pages[place] ?? place);
+  const before = again ? null : move();
   asking.abort();
   asking = new AbortController();
   const { signal } = asking;
@@ -147,7 +165,12 @@ async function show(again) {
   }
   shownAt = Date.now();
   const title = label(page);
-  if (!shown.page) {
+  visit = history.state?.visit;
+  if (before) {
+    const link = [...main.querySelectorAll("a")].find((one) => one.getAttribute("href") === before.link);
+    (link ?? title)?.focus({ preventScroll: true });
+    scrollTo(0, before.top);
+  } else if (!shown.page) {
     title?.focus();
     scrollTo(0, 0);
   } else if (document.activeElement === document.body) {
@@ -199,7 +222,10 @@ async function copy(button) {
 addEventListener("hashchange", go);
 document.addEventListener("click", (event) => {
   const button = event.target.closest("button");
-  if (button?.matches(".copy")) {
+  if (event.target.matches(".skip")) {
+    event.preventDefault(); // the address says which page is shown, and must stay
+    main.focus();
+  } else if (button?.matches(".copy")) {
     copy(button);
   } else if (button?.matches(".again")) {
     show(true);
@@ -209,6 +235,11 @@ element("search").addEventListener("submit", (event) => {
   event.preventDefault();
   searches.push(element("text").value);
   location.hash = `#/search/${searches.length - 1}`;
+});
+main.addEventListener("submit", (event) => {
+  event.preventDefault();
+  const { role, state } = event.target.elements;
+  location.hash = `#/all/${encodeURIComponent(`${role.value}:${state.value}`)}`;
 });
 // A page that stays open shows old things. It looks again when somebody comes back to it.
 const oldAfter = 60_000;
