@@ -5,9 +5,11 @@ package backend
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
@@ -42,11 +44,12 @@ func (b *Backend) pathImport() []*framework.Path {
 			})),
 		},
 		HelpSynopsis: "Import keys from another system in batches.",
-		HelpDescription: `Each item is imported separately. Requests are idempotent.
+		HelpDescription: `Each item is imported separately, eight at a time. Items that share a name or an API key
+keep their order. Requests are idempotent.
 
 The result of an item is unchanged if the key exists with the same settings, even if its
-version has ended by time or by a rotation. It is failed if the key has other settings,
-or if its API key was revoked.`,
+version has ended by time or by a rotation. It is failed if the key has another role or
+other settings, or if its API key was revoked.`,
 	}}
 }
 
@@ -59,25 +62,99 @@ func (b *Backend) importKeys(ctx context.Context, c *call) (*logical.Response, e
 		return nil, err
 	}
 	cause.Request = "" // repeated items are recognized by their name and token, see importedAlready
-	results := []any{}
-	imported, failed := 0, 0
-	planned := map[string]*keyring.Key{} // what a dry run would have created so far, by name
-	for i, item := range c.items(fieldBatchInput) {
-		result, err := b.importItem(ctx, c, i, item, cause, planned)
-		if err != nil {
-			resp, err := respond(err)
-			if err != nil {
-				return nil, err // storage failed: the items before this one stay, and the whole request can be repeated
-			}
-			result = itemFault(i, result[fieldName], resp.Data["error"])
-			result[fieldResult] = importFailed
-			failed++
-		} else {
-			imported++
-		}
-		results = append(results, result)
+	items := c.items(fieldBatchInput)
+	rows := make([]importRow, len(items))
+	for i, item := range items {
+		rows[i] = c.readRow(i, item)
 	}
-	return &logical.Response{Data: map[string]any{fieldBatchResults: results, "imported": imported, "failed": failed}}, nil
+	if err := b.importRows(ctx, c, rows, cause); err != nil {
+		return nil, err // storage failed: the items that are stored stay, and the whole request can be repeated
+	}
+	results, failed := make([]any, len(rows)), 0
+	for i, row := range rows {
+		if row.fault != nil {
+			resp, _ := respond(row.fault)
+			row.result = itemFault(i, row.result[fieldName], resp.Data["error"])
+			row.result[fieldResult] = importFailed
+			failed++
+		}
+		results[i] = row.result
+	}
+	return &logical.Response{Data: map[string]any{fieldBatchResults: results, "imported": len(rows) - failed, "failed": failed}}, nil
+}
+
+// importParallel is how many items are stored at a time. Each takes four writes in a row, and Raft
+// commits the writes that wait together.
+const importParallel = 8
+
+// importRow is an item of an import.
+type importRow struct {
+	// one has the fields of the item. It is nil if they cannot be read.
+	one *call
+	// result has the name of the item even if there is a fault, which is a mistake of the caller.
+	result map[string]any
+	fault  error
+}
+
+// importRows imports some rows at a time, with the same results as one after the other: a row waits
+// for earlier ones that have its name or one of its tokens. After a failure of storage, no other row begins.
+func (b *Backend) importRows(ctx context.Context, c *call, rows []importRow, cause keyring.Cause) error {
+	var group errgroup.Group
+	group.SetLimit(importParallel)
+	if c.flag(fieldDryRun) {
+		group.SetLimit(1)
+	}
+	planned := map[string]*keyring.Key{} // what a dry run would have created so far, by name
+	last := map[any]chan struct{}{}      // by name and by digest: closed when the last row with it is done
+	var failed atomic.Bool
+	for i := range rows {
+		row := &rows[i]
+		if row.fault != nil {
+			continue
+		}
+		done := make(chan struct{})
+		var earlier []chan struct{}
+		for _, mark := range row.one.importMarks() {
+			if before, shared := last[mark]; shared {
+				earlier = append(earlier, before)
+			}
+			last[mark] = done
+		}
+		group.Go(func() (err error) {
+			defer func() {
+				if b.recovered(recover(), "a request", string(c.req.Operation)) {
+					err = errInternal
+				}
+				failed.CompareAndSwap(false, err != nil)
+				close(done)
+			}()
+			for _, before := range earlier {
+				<-before
+			}
+			if failed.Load() {
+				return nil
+			}
+			if row.fault = b.importItem(ctx, c, row.one, row.result, cause, planned); row.fault != nil {
+				_, err = respond(row.fault)
+			}
+			return err
+		})
+	}
+	return group.Wait() //nolint:wrapcheck // they are those of the store
+}
+
+// importMarks returns the name of an item and the digests of its tokens, each once. It leaves out tokens
+// that cannot be read: the item is then refused.
+func (c *call) importMarks() []any {
+	marks := []any{c.text(fieldName)}
+	if digest, err := c.importedDigest(); err == nil && digest != nil {
+		marks = append(marks, *digest)
+	}
+	beside, _ := c.besideInput()
+	for _, b := range beside {
+		marks = append(marks, b.Digest)
+	}
+	return marks
 }
 
 // itemFault returns the answer to an item of a batch that is at fault: its index from 0, and
@@ -90,58 +167,60 @@ func itemFault(index int, name, fault any) map[string]any {
 	return answer
 }
 
-// importItem imports one item. The result has the name of the item even if there is an error.
-func (b *Backend) importItem(
-	ctx context.Context, c *call, i int, item any, cause keyring.Cause, planned map[string]*keyring.Key,
-) (map[string]any, error) {
-	result := map[string]any{}
+// readRow reads the item with the index i.
+func (c *call) readRow(i int, item any) importRow {
+	row := importRow{result: map[string]any{}}
 	raw, ok := item.(map[string]any)
 	if !ok {
-		return result, badInput("batch_input: item %d is not a map", i+1)
+		row.fault = badInput("batch_input: item %d is not a map", i+1)
+		return row
 	}
 	if name, ok := raw[fieldName].(string); ok && checkKeyName(name) == nil {
-		result[fieldName] = name
+		row.result[fieldName] = name
 	}
-	in, err := decodeFields(keyInputFields(), raw, false)
-	if err != nil {
-		return result, err
+	schema := keyInputFields()
+	in, err := decodeFields(schema, raw, false)
+	if row.fault = err; err != nil {
+		return row
 	}
-	one := &call{engine: c.engine, req: c.req, in: &framework.FieldData{Raw: in.values, Schema: keyInputFields()}, nulls: in.nulls}
+	row.one = &call{engine: c.engine, req: c.req, in: &framework.FieldData{Raw: in.values, Schema: schema}, nulls: in.nulls}
+	if row.fault = checkKeyName(row.one.text(fieldName)); row.fault == nil && !row.one.has(fieldImportKey) && !row.one.has(fieldImportSHA256) {
+		row.fault = badInput("import_key or import_sha256 is required")
+	}
+	return row
+}
+
+// importItem imports the item one of the request c, and fills in its result.
+func (b *Backend) importItem(ctx context.Context, c, one *call, result map[string]any, cause keyring.Cause, planned map[string]*keyring.Key) error {
 	name := one.text(fieldName)
-	if err := checkKeyName(name); err != nil {
-		return result, err
-	}
-	if !one.has(fieldImportKey) && !one.has(fieldImportSHA256) {
-		return result, badInput("import_key or import_sha256 is required")
-	}
 	if k := planned[name]; k != nil {
 		err := one.sameAsImported(ctx, k, result)
 		delete(result, fieldKeyID) // it has none yet
-		return result, err
+		return err
 	}
 	spec, err := b.keySpec(ctx, one)
 	if err != nil {
 		// The item may leave out what a new key needs if the key exists already.
-		return result, one.importedAlready(ctx, name, result, err)
+		return one.importedAlready(ctx, name, result, err)
 	}
 	if c.flag(fieldDryRun) {
 		err := c.keeper.Importable(ctx, spec)
 		if errors.Is(err, lifecycle.ErrExists) {
-			return result, one.importedAlready(ctx, name, result, nil)
+			return one.importedAlready(ctx, name, result, nil)
 		}
 		if err == nil {
 			err = one.plan(ctx, planned, spec, cause)
 		}
 		result[fieldResult] = importCreated
-		return result, err
+		return err
 	}
 	made, err := b.create(ctx, c, spec, cause)
 	if errors.Is(err, lifecycle.ErrExists) {
-		return result, one.importedAlready(ctx, name, result, badInput("key %q was deleted at the same time", name))
+		return one.importedAlready(ctx, name, result, badInput("key %q was deleted at the same time", name))
 	}
 	if err != nil {
-		return result, b.createError(err, spec.Role)
+		return b.createError(err, spec.Role)
 	}
 	result[fieldResult], result[fieldKeyID], result[fieldVersion], result[fieldState] = importCreated, made.Key.ID, made.Version, keyring.StateActive.String()
-	return result, nil
+	return nil
 }
