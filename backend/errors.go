@@ -62,7 +62,7 @@ func respond(err error) (*logical.Response, error) {
 	case errors.Is(err, lifecycle.ErrRequestDiffers):
 		return logical.ErrorResponse("request_id was used in the last 24 hours with other parameters: repeat them, or choose another request_id"), nil
 	case errors.Is(err, jobs.ErrJobRunning):
-		return logical.ErrorResponse("a rotation of this role is under way: read this path for its progress"), nil
+		return logical.ErrorResponse("a rotation of this role is under way: read this path for its progress, or end it with action=stop"), nil
 	case errors.Is(err, errNotYours):
 		return nil, logical.ErrPermissionDenied
 	case errors.Is(err, errTooManyMisses):

@@ -19,16 +19,18 @@ const roleRotatePattern = "roles/(?P<role>.+)/rotate"
 
 func jobAnswerFields() fields {
 	return fields{
-		"job_id":        always(textField("Id of the job, also in the history of the rotated keys.")),
-		fieldState:      always(textField("State of the job: running or finished.")),
-		"rotated":       always(intField("Number of keys that were rotated.")),
-		fieldRetired:    always(intField("Number of versions that these rotations ended at once.")),
-		"skipped":       always(intField("Number of keys that were not rotated because they are leased, disabled, or without an active version.")),
+		"job_id":     always(textField("Id of the job, also in the history of the rotated keys.")),
+		fieldState:   always(textField("State of the job: running, paused or finished.")),
+		"rotated":    always(intField("Number of keys that were rotated.")),
+		fieldRetired: always(intField("Number of versions that these rotations ended at once.")),
+		"skipped": always(intField("Number of keys that were not rotated because they are leased, disabled, expired, deleted or without an active version, or, " +
+			"after a pause, were replaced since the job began.")),
 		"failed":        always(intField("Number of keys that could not be rotated.")),
 		"failures":      always(itemsField("The first 100 keys that could not be rotated, each with key and error.")),
+		"stopped":       boolField("True if the job was stopped before its last key. Absent otherwise."),
 		"percent":       always(intField("Progress in percent.")),
 		"started_time":  always(timeField("When the job began.")),
-		"finished_time": timeField("When the job finished. Absent while it is running."),
+		"finished_time": timeField("When the job finished. Absent until then."),
 	}
 }
 
@@ -37,10 +39,12 @@ func (b *Backend) pathRoleRotate() []*framework.Path {
 		Pattern:      roleRotatePattern,
 		DisplayAttrs: display("role-rotation"),
 		Fields: join(roleFields(), wishFields(), reasonFields(), fields{
-			fieldKeys: listField("Names of up to 1000 keys of this role. By default all named keys of the role."),
+			fieldKeys:   listField("Names of up to 1000 keys of this role. By default all named keys of the role."),
+			fieldAction: textField("pause, resume or stop the job under way, instead of starting one. Only with reason."),
 		}),
 		Operations: map[logical.Operation]framework.OperationHandler{
-			logical.UpdateOperation: b.forwarded(b.rotateRole, "Start to rotate the keys of a role.", "start", answers("The job.", jobAnswerFields())),
+			logical.UpdateOperation: b.forwarded(b.rotateRole, "Start to rotate the keys of a role, or pause, resume or stop that.",
+				"start", answers("The job.", jobAnswerFields())),
 			logical.ReadOperation: b.forwarded(b.readRoleRotation, "Read the progress of the last rotation of a role.",
 				"read", answers("The job.", jobAnswerFields())),
 		},
@@ -48,12 +52,19 @@ func (b *Backend) pathRoleRotate() []*framework.Path {
 		HelpDescription: `Starts a job that rotates each named key of the role once, or only those in keys. After
 a crash or a failover, the job continues.
 
+With action=pause or stop, the keys under way are finished, and no other key changes after
+the response. Rotated keys keep their new version and their overlap. A resumed job skips
+keys that were replaced since it began, except with overlap_period=0.
+
 Read this path to see the progress and the errors.`,
 	}}
 }
 
 func (b *Backend) rotateRole(ctx context.Context, c *call) (*logical.Response, error) {
 	name := c.text(fieldRole)
+	if c.has(fieldAction) {
+		return c.controlRotation(ctx, name)
+	}
 	unlock := c.store.LockRole(name)
 	defer unlock()
 	r, err := c.store.Role(ctx, name)
@@ -64,7 +75,7 @@ func (b *Backend) rotateRole(ctx context.Context, c *call) (*logical.Response, e
 		return nil, noRole(name)
 	}
 	if r.Disabled {
-		return nil, badInput("role %q is disabled and its keys are not rotated: set enabled=true first", name)
+		return nil, disabledRole(name)
 	}
 	cause, err := c.cause()
 	if err != nil {
@@ -97,6 +108,55 @@ func (b *Backend) rotateRole(ctx context.Context, c *call) (*logical.Response, e
 	}
 	c.wakeJobs()
 	return jobAnswer(job), nil
+}
+
+// actionStates are the states that the actions give a rotation.
+var actionStates = map[string]string{actionPause: jobs.JobPaused, actionResume: jobs.JobRunning, "stop": jobs.JobFinished}
+
+// controlRotation pauses, resumes or stops the rotation of a role.
+func (c *call) controlRotation(ctx context.Context, name string) (*logical.Response, error) {
+	action := c.text(fieldAction)
+	state, known := actionStates[action]
+	if !known {
+		return nil, badInput("action must be pause, resume or stop")
+	}
+	for _, field := range append(sortedNames(wishFields()), fieldKeys) {
+		if c.has(field) {
+			return nil, badInput("%s is for a new rotation, and cannot be given with action: stop the rotation, and start another one", field)
+		}
+	}
+	cause, err := c.cause()
+	if err != nil {
+		return nil, err
+	}
+	switch r, err := c.store.Role(ctx, name); {
+	case err != nil:
+		return nil, err
+	case r == nil:
+		return nil, noRole(name)
+	case r.Disabled && action == actionResume:
+		return nil, disabledRole(name)
+	}
+	job, err := c.bulk.SetState(ctx, name, state)
+	if errors.Is(err, jobs.ErrJobState) {
+		if job, err = c.bulk.Rotation(ctx, name); err != nil {
+			return nil, err
+		}
+		if job == nil {
+			return nil, badInput("role %q has no rotation to %s", name, action)
+		}
+		return nil, badInput("the rotation of role %q has nothing to %s: it is %s", name, action, job.State)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.logger.Info("the state of a role's rotation was set", "role", name, "job", job.ID, "action", action, "actor", cause.Actor, "reason", cause.Reason)
+	c.wakeJobs()
+	return jobAnswer(job), nil
+}
+
+func disabledRole(name string) error {
+	return badInput("role %q is disabled and its keys are not rotated: set enabled=true first", name)
 }
 
 // keysToRotate returns the ids of the keys that the request names, or nil if it is about all keys of
@@ -170,6 +230,9 @@ func jobAnswer(job *jobs.Job) *logical.Response {
 	data := map[string]any{
 		"job_id": job.ID, fieldState: job.State, "rotated": job.Done, fieldRetired: job.Retired, "skipped": job.Skipped, "failed": job.Failed,
 		"failures": failures, "percent": job.Percent(),
+	}
+	if job.Stopped {
+		data["stopped"] = true
 	}
 	putTime(data, "started_time", job.Started)
 	putTime(data, "finished_time", job.Finished)

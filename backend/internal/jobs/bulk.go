@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
@@ -31,11 +32,13 @@ type Bulk struct {
 
 	// running keeps two runs from working on the same jobs.
 	running sync.Mutex
+	// stepping is held while keys are under way, and while the state of a job is set. It is taken before mu.
+	stepping *semaphore.Weighted
 }
 
 // NewBulk returns a Bulk for the unfinished jobs of keeper's mount.
 func NewBulk(jobs *UnderWay, keeper *lifecycle.Keeper, logger hclog.Logger) *Bulk {
-	return &Bulk{UnderWay: jobs, keeper: keeper, logger: logger}
+	return &Bulk{UnderWay: jobs, keeper: keeper, logger: logger, stepping: semaphore.NewWeighted(1)}
 }
 
 // workID returns the id under which the last job of this kind for a role is stored.
@@ -72,7 +75,7 @@ func (b *Bulk) StartRotation(ctx context.Context, role string, keys []string, wi
 	}
 	job.Wish, job.Actor, job.EntityID, job.Accessor, job.Reason = &wish, cause.Actor, cause.EntityID, cause.Accessor, cause.Reason
 	job.Request, job.Keys = cause.Request, keys
-	return job.copy(), b.begin(ctx, id, job)
+	return job.copy(), b.put(ctx, id, job)
 }
 
 // StartReschedule begins a job that files the keys of a role anew, because the role changes. It
@@ -88,7 +91,7 @@ func (b *Bulk) StartReschedule(ctx context.Context, role string) error {
 	if err != nil {
 		return err
 	}
-	return b.begin(ctx, workID(kindReschedule, role), job)
+	return b.put(ctx, workID(kindReschedule, role), job)
 }
 
 // newJob returns a job that is not stored yet.
@@ -100,8 +103,8 @@ func (b *Bulk) newJob(kind, role string) (*Job, error) {
 	return &Job{Schema: jobSchema, ID: hex.EncodeToString(unique), Kind: kind, Role: role, State: JobRunning, Started: b.store.Now()}, nil
 }
 
-// begin stores a new job, so that the next Run works on it. The caller holds mu.
-func (b *Bulk) begin(ctx context.Context, id string, job *Job) error {
+// put stores a job that is new or has a new state, for the next Run. The caller holds mu.
+func (b *Bulk) put(ctx context.Context, id string, job *Job) error {
 	if err := b.store.Jobs().Put(ctx, id, job); err != nil {
 		b.jobs = nil // storage knows whether it was written
 		return err
@@ -147,7 +150,7 @@ func (b *Bulk) Drop(ctx context.Context, role string) error {
 	return nil
 }
 
-// Run works on all unfinished jobs until they are finished, ctx ends, or storage fails. The
+// Run works on all jobs until they are finished or paused, ctx ends, or storage fails. The
 // next Run goes on where they were.
 func (b *Bulk) Run(ctx context.Context) error {
 	b.running.Lock()
@@ -173,38 +176,73 @@ func (b *Bulk) Run(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// run works on the job with this id, and stores after each part how far it is.
+// run works on the job with this id, until it is finished or paused.
 func (b *Bulk) run(ctx context.Context, id string) error {
 	job, err := b.current(ctx, id)
-	if err != nil || job == nil {
+	if err != nil || job == nil || job.State == JobPaused {
 		return err
 	}
 	// The job may have begun before its role was stored. Wait until that is done.
 	b.store.RLockRole(job.Role)()
 	for part, err := range b.parts(ctx, job) {
-		if err == nil {
-			err = b.doKeys(ctx, job, part.IDs)
-		}
 		if err != nil {
 			return err
 		}
-		job.NextShard = part.Shard + 1
-		replaced, err := b.save(ctx, id, job)
-		if err != nil || replaced {
-			return err
+		for job.NextShard <= part.Shard {
+			if goesOn, err := b.step(ctx, id, job, part); err != nil || !goesOn {
+				return err
+			}
 		}
 	}
 	job.NextShard = job.parts()
-	return b.finish(ctx, id, job)
-}
-
-// save stores the progress of a job. It reports whether the job was started anew, or dropped,
-// in the meantime; the progress is then of no use.
-func (b *Bulk) save(ctx context.Context, id string, job *Job) (replaced bool, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if now := b.jobs[id]; now == nil || now.ID != job.ID {
-		return true, nil
+	if !b.stillRuns(id, job) {
+		return nil
+	}
+	return b.end(ctx, id, job)
+}
+
+// stillRuns reports whether job, the copy of the worker, is to go on: it was not paused, stopped,
+// started anew or dropped. It updates the copy. The caller holds mu.
+func (b *Bulk) stillRuns(id string, job *Job) bool {
+	now := b.jobs[id]
+	if now == nil || now.ID != job.ID || now.State == JobPaused {
+		return false
+	}
+	job.WasPaused = now.WasPaused
+	return true
+}
+
+// step does the next keys of a part, and stores how far the job is. It reports whether the job goes on.
+func (b *Bulk) step(ctx context.Context, id string, job *Job, part store.Part) (goesOn bool, err error) {
+	if err := b.stepping.Acquire(ctx, 1); err != nil {
+		return false, err
+	}
+	defer b.stepping.Release(1)
+	b.mu.Lock()
+	goesOn = b.stillRuns(id, job)
+	b.mu.Unlock()
+	if !goesOn {
+		return false, nil
+	}
+	ids := part.IDs
+	for job.AfterShard == part.Shard && len(ids) > 0 && ids[0] <= job.After {
+		ids = ids[1:]
+	}
+	if len(ids) > partKeys {
+		ids = ids[:partKeys]
+		job.NextShard, job.AfterShard, job.After = part.Shard, part.Shard, ids[partKeys-1]
+	} else {
+		job.NextShard, job.AfterShard, job.After = part.Shard+1, 0, ""
+	}
+	if err := b.doKeys(ctx, job, ids); err != nil {
+		return false, err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.stillRuns(id, job) {
+		return false, nil
 	}
 	if job.Done+job.Failed > b.jobs[id].Done+b.jobs[id].Failed { // else the progress need not last
 		if err := b.store.Jobs().Put(ctx, id, job); err != nil {
@@ -212,16 +250,11 @@ func (b *Bulk) save(ctx context.Context, id string, job *Job) (replaced bool, er
 		}
 	}
 	b.jobs[id] = job.copy()
-	return false, nil
+	return true, nil
 }
 
-// finish stores the result of a job and ends it, unless it was started anew, or dropped.
-func (b *Bulk) finish(ctx context.Context, id string, job *Job) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if now := b.jobs[id]; now == nil || now.ID != job.ID {
-		return nil
-	}
+// end stores the result of a job and ends it. The caller holds mu.
+func (b *Bulk) end(ctx context.Context, id string, job *Job) error {
 	job.State = JobFinished
 	job.Finished = b.store.Now()
 	if err := b.store.EndJob(ctx, id, job); err != nil {
@@ -296,7 +329,10 @@ func (b *Bulk) doKey(ctx context.Context, job *Job, id string) (changed bool, re
 	if err != nil {
 		return false, 0, label, err
 	}
-	if k == nil || !k.Deleted.IsZero() || k.Leased() || k.Disabled {
+	if k == nil || !k.Deleted.IsZero() || k.Leased() || k.Disabled || k.Role != job.Role {
+		return false, 0, label, nil
+	}
+	if _, marked := k.MarkOf(job.ID); !marked && job.WasPaused && !job.Wish.CutsOver() && replacedSince(k, job.Started) {
 		return false, 0, label, nil
 	}
 	label = k.Name
@@ -310,6 +346,13 @@ func (b *Bulk) doKey(ctx context.Context, job *Job, id string) (changed bool, re
 		return false, 0, label, nil
 	}
 	return changed, retired, label, err
+}
+
+// replacedSince reports whether the active version of k, or one that is about to become active, was made after t.
+func replacedSince(k *keyring.Key, t time.Time) bool {
+	active, _ := k.Active()
+	pending, _ := k.Pending()
+	return active.CreatedTime.After(t) || pending.CreatedTime.After(t) && !pending.AwaitsUse()
 }
 
 // checkSkip returns an error if k, which has no active version, must not be skipped: the caller

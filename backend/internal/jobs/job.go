@@ -23,11 +23,14 @@ const (
 	// Version 0.1.0 does not know Keys, and would rotate the whole role. It leaves a job of a
 	// kind that it does not know as it is.
 	kindRotateKeys = "rotate-keys"
+	// kindRotatePaused is stored for a paused job. Older plugins ignore State, and would go on with it.
+	kindRotatePaused = "rotate-paused"
 )
 
 // The states of a job.
 const (
 	JobRunning  = "running"
+	JobPaused   = "paused"
 	JobFinished = "finished"
 )
 
@@ -49,6 +52,13 @@ type Job struct {
 	NextShard int       `json:"next_shard"`
 	Started   time.Time `json:"started_time"`
 	Finished  time.Time `json:"finished_time,omitzero"`
+	// After is the id of the last key that is done in the shard AfterShard. Older plugins advance only
+	// NextShard, so it counts only while the two are equal.
+	After      string `json:"after,omitempty"`
+	AfterShard int    `json:"after_shard,omitempty"`
+	// WasPaused is set from the first pause on. Stopped is set if the job was finished before its last key.
+	WasPaused bool `json:"was_paused,omitempty"`
+	Stopped   bool `json:"stopped,omitempty"`
 
 	Actor    string `json:"actor,omitempty"`
 	EntityID string `json:"entity_id,omitempty"`
@@ -59,7 +69,7 @@ type Job struct {
 	Wish    *lifecycle.RotateOverrides `json:"wish,omitempty"`
 
 	// Done keys were changed, which has ended Retired versions at once; Skipped
-	// keys were leased, disabled or without an active version.
+	// keys needed no change.
 	Done     int       `json:"done"`
 	Retired  int       `json:"retired,omitempty"`
 	Skipped  int       `json:"skipped"`
@@ -76,7 +86,10 @@ type jobFields Job
 
 // MarshalJSON keeps the fields that UnmarshalJSON did not know.
 func (j Job) MarshalJSON() ([]byte, error) {
-	if j.Kind == kindRotate && len(j.Keys) > 0 && j.State != JobFinished {
+	switch {
+	case j.State == JobPaused:
+		j.Kind = kindRotatePaused
+	case j.Kind == kindRotate && len(j.Keys) > 0 && j.State != JobFinished:
 		j.Kind = kindRotateKeys
 	}
 	return jsonkeep.Marshal(jobFields(j))
@@ -88,7 +101,7 @@ func (j *Job) UnmarshalJSON(data []byte) error {
 	if err := jsonkeep.Unmarshal(data, jobSchema, (*jobFields)(j)); err != nil {
 		return err
 	}
-	if j.Kind == kindRotateKeys && len(j.Keys) > 0 {
+	if j.Kind == kindRotateKeys && len(j.Keys) > 0 || j.Kind == kindRotatePaused && j.State == JobPaused {
 		j.Kind = kindRotate
 	}
 	switch {
@@ -112,7 +125,8 @@ func (j *Job) copy() *Job {
 	return &c
 }
 
-// partKeys is how many keys a part of the work has, if the job names its Keys.
+// partKeys is how many keys are done between two writes of a job, at most. A part of the work has so many
+// if the job names its Keys.
 const partKeys = 100
 
 // parts returns the number of parts of the work. NextShard counts those that are done.
