@@ -400,7 +400,6 @@ func TestRolesThatCannotBe(t *testing.T) {
 		data  object
 		words string
 	}{
-		{object{"rotation_period": "24h", "rotation_schedule": "0 0 * * *", "overlap_period": "1h"}, "rotation_period rotation_schedule"},
 		{object{"rotation_window": "1h"}, "rotation_window rotation_schedule"},
 		{object{"rotation_window": "1h", "rotation_period": "24h", "overlap_period": "1h"}, "rotation_window rotation_schedule"},
 		{object{"rotation_schedule": "0 0 * * *", "rotation_window": "30s", "overlap_period": "1h"}, "rotation_window"},

@@ -155,7 +155,6 @@ func TestRotationPeriodGivesWayToAScheduleByNull(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
 	m.role(object{"rotation_period": "168h"})
-	m.refused(badStatus, logical.UpdateOperation, "roles/r", object{"rotation_schedule": "0 4 * * 1"}, "rotation_period", "rotation_schedule")
 	m.patch("roles/r", object{"rotation_schedule": "0 4 * * 1", "rotation_window": "2h", "rotation_period": nil})
 	r := m.read("roles/r")
 	if number(t, r["rotation_period"]) != 0 || r["rotation_schedule"] != "0 4 * * 1" || number(t, r["rotation_window"]) != 7200 {

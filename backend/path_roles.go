@@ -19,8 +19,9 @@ const (
 	rolesPattern = "roles/?"
 	rolePattern  = "roles/(?P<role>.+)"
 
-	fieldScanPattern = "scan_pattern"
-	fieldDisabledBy  = "disabled_by"
+	fieldScanPattern      = "scan_pattern"
+	fieldDisabledBy       = "disabled_by"
+	fieldRotationSchedule = "rotation_schedule"
 )
 
 // roleField is one field of a role: how it is declared, read and written. A line in roleSchema
@@ -104,16 +105,18 @@ var roleSchema = map[string]roleField{
 		func(r *role.Role) *[]string { return &r.Scopes }),
 	fieldOverlapScopes: roleList("Scopes that a replaced version keeps after its overlap_ends, while it is still accepted. By default all.",
 		func(r *role.Role) *[]string { return &r.OverlapScopes }),
-	fieldRotationPeriod: roleDuration("Time between two automatic rotations. 0 disables them.",
+	fieldRotationPeriod: roleDuration("Time between two automatic rotations. With 0 and no rotation_schedule, there are none.",
 		func(r *role.Role) *time.Duration { return &r.RotationPeriod }),
-	"rotation_schedule": roleText("Instead of rotation_period: a cron expression of five fields, in UTC or in a time zone, as in "+
-		"CRON_TZ=Europe/Berlin 0 9 * * MON.",
+	fieldRotationSchedule: roleText("When keys rotate: a cron expression of five fields, in UTC or in a time zone, as in "+
+		"CRON_TZ=Europe/Berlin 0 9 * * MON. With rotation_period, a key rotates at the first of these times that is at least the period, less 2h, "+
+		"after its last rotation.",
 		func(r *role.Role) *string { return &r.RotationSchedule }),
 	"rotation_window": roleDuration("Maximum delay of a scheduled rotation. After that, it waits for the next scheduled time. 0 sets no limit. "+
 		"Only with rotation_schedule.", func(r *role.Role) *time.Duration { return &r.RotationWindow }),
 	"disable_automated_rotation": roleBool("Pause automatic rotations.",
 		func(r *role.Role) *bool { return &r.DisableAutomatedRotation }),
-	"rotation_jitter": roleInt("Spread automatic rotations of the keys over this percentage of the period, from 0 to 50.",
+	"rotation_jitter": roleInt("Spread automatic rotations of the keys over this percentage of the period, or of the time between two "+
+		"scheduled times, from 0 to 50.",
 		func(r *role.Role) *int { return &r.RotationJitter }),
 	fieldOverlapPeriod: roleDuration("How long a replaced version is still accepted. With automatic rotations, at least 5m, or 0 for no overlap. "+
 		"After refresh_interval was shortened, the overlap is long enough for clients that still use the previous interval.",
@@ -167,7 +170,7 @@ var roleSchema = map[string]roleField{
 	fieldMetadata: {
 		schema: pairsField("Up to 64 names and values of your own, such as the team that owns the role."),
 		read:   func(r *role.Role) any { return metadata(r.CustomMetadata) },
-		write:  func(c *call, f string, r *role.Role) { r.CustomMetadata = c.pairs(f) },
+		write:  func(c *call, f string, r *role.Role) { r.CustomMetadata = c.pairsOver(f, r.CustomMetadata) },
 		reset:  func(r, d *role.Role) { r.CustomMetadata = d.CustomMetadata },
 	},
 }
@@ -280,8 +283,12 @@ func (b *Backend) writeRole(ctx context.Context, c *call) (*logical.Response, er
 		}
 	}
 	if err := next.Validate(); err != nil {
+		if days := eitherDay(next, c.store.Now()); days != "" {
+			return nil, badInput("%s. Note that %s", err, days)
+		}
 		return nil, badInput("%s", err)
 	}
+	c.warnSchedule(next)
 	if err := c.checkClaims(ctx, old, next); err != nil {
 		return nil, err
 	}

@@ -218,7 +218,7 @@ func (b *Backend) changeWebhook(c *call, h *webhook.Hook) (made string, err erro
 		h.Events = []string{"*"}
 	}
 	if given(fieldHookMetadata) {
-		h.Metadata = c.pairs(fieldHookMetadata)
+		h.Metadata = c.pairsOver(fieldHookMetadata, h.Metadata)
 	}
 	if given(fieldDeliver) {
 		h.Deliver = c.text(fieldDeliver)

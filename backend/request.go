@@ -89,6 +89,9 @@ func (b *Backend) decodeRequest(path *framework.Path, req *logical.Request, leni
 		raw = maps.Clone(raw)
 		delete(raw, "list")
 	}
+	if req.Operation == logical.PatchOperation {
+		return decodePatch(path.Fields, raw)
+	}
 	return decodeFields(path.Fields, raw, lenient)
 }
 

@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
@@ -16,6 +18,30 @@ import (
 // maxConcerned bounds how many keys of a role are read to say how many a change of the role
 // concerns.
 const maxConcerned = 100
+
+// warnSchedule adds warnings if the request writes a schedule that is often meant otherwise.
+func (c *call) warnSchedule(r *role.Role) {
+	if days := eitherDay(r, c.store.Now()); days != "" && c.has(fieldRotationSchedule) {
+		c.warn(days)
+	}
+	if r.RotationPeriod > 0 && r.RotationSchedule != "" && (c.has(fieldRotationPeriod) || c.has(fieldRotationSchedule)) {
+		c.warn(fmt.Sprintf("rotation_period and rotation_schedule are both set: a key rotates at the first scheduled time about %s or more after its last "+
+			`rotation. To use only one of them, write rotation_period=0 or rotation_schedule=""`, r.RotationPeriod))
+	}
+}
+
+// eitherDay explains a schedule that limits both day fields. It returns "" for all others.
+func eitherDay(r *role.Role, now time.Time) string {
+	var times []string
+	for _, t := range r.Schedule().EitherDay(now, 3) {
+		times = append(times, t.Format("Mon 2006-01-02 15:04 MST"))
+	}
+	if times == nil {
+		return ""
+	}
+	return "rotation_schedule limits both the day of the month and the weekday, also with a step such as */2, so a day needs to match only one of them. " +
+		"Its next times are " + strings.Join(times, ", ")
+}
 
 // warnShorterOverlap adds a warning if a change shortens the overlap of a role, with the number
 // of keys that this concerns. It is called before anything is written, so it returns a failure
@@ -101,7 +127,7 @@ func (c *call) concerned(ctx context.Context, roleName string, is func(*keyring.
 			return "", err
 		}
 		if err == nil {
-			if k == nil || !k.Deleted.IsZero() {
+			if k == nil || !k.Deleted.IsZero() || k.Role != roleName {
 				continue
 			}
 			if ended, _ := k.EndedAll(c.store.Now()); ended && k.Leased() || !is(k) {

@@ -48,6 +48,10 @@ type Role struct {
 	RotationSchedule         string        `json:"rotation_schedule,omitempty"`
 	RotationWindow           time.Duration `json:"rotation_window,omitempty"`
 	DisableAutomatedRotation bool          `json:"disable_automated_rotation,omitempty"`
+	// PeriodSchedule and PeriodWindow are stored in place of RotationSchedule and RotationWindow if there is a
+	// period, too. Older plugins then rotate by the period alone. They are set only in the stored form.
+	PeriodSchedule string        `json:"period_schedule,omitempty"`
+	PeriodWindow   time.Duration `json:"period_window,omitempty"`
 	// RotationJitter is a whole percent of the period.
 	RotationJitter int `json:"rotation_jitter,omitempty"`
 
@@ -127,11 +131,21 @@ func clonePointer(d *time.Duration) *time.Duration {
 type roleFields Role
 
 // MarshalJSON keeps the fields that UnmarshalJSON did not know.
-func (r Role) MarshalJSON() ([]byte, error) { return jsonkeep.Marshal(roleFields(r)) }
+func (r Role) MarshalJSON() ([]byte, error) {
+	if r.RotationPeriod > 0 {
+		r.PeriodSchedule, r.PeriodWindow, r.RotationSchedule, r.RotationWindow = r.RotationSchedule, r.RotationWindow, "", 0
+	}
+	return jsonkeep.Marshal(roleFields(r))
+}
 
 // UnmarshalJSON reads a stored role and refuses a newer schema.
 func (r *Role) UnmarshalJSON(data []byte) error {
-	return jsonkeep.Unmarshal(data, Schema, (*roleFields)(r))
+	err := jsonkeep.Unmarshal(data, Schema, (*roleFields)(r))
+	if r.RotationPeriod > 0 && r.PeriodSchedule != "" { // an older plugin that removes the period removes both
+		r.RotationSchedule, r.RotationWindow = r.PeriodSchedule, r.PeriodWindow
+	}
+	r.PeriodSchedule, r.PeriodWindow = "", 0
+	return err
 }
 
 // Format returns the form of the tokens of the role.

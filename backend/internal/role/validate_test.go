@@ -35,7 +35,6 @@ func TestBadRolesAreRefused(t *testing.T) {
 		{"short secret", func(r *role.Role) { r.SecretLength = 21 }, []string{"secret_length must be between 22 and 128, got 21"}},
 		{"long secret", func(r *role.Role) { r.SecretLength = 129 }, []string{"secret_length", "got 129"}},
 
-		{"period and schedule", func(r *role.Role) { r.RotationPeriod, r.RotationSchedule = day, "0 3 * * *" }, []string{"rotation_period and rotation_schedule", "one of them"}},
 		{"window without schedule", func(r *role.Role) { r.RotationPeriod, r.RotationWindow = day, time.Hour }, []string{"rotation_window needs rotation_schedule"}},
 		{"window longer than the interval", func(r *role.Role) { r.RotationSchedule, r.RotationWindow = "0 3 * * *", 25*time.Hour }, []string{"rotation_window must be at most 24h"}},
 		{"negative period", func(r *role.Role) { r.RotationPeriod = -day }, []string{"rotation_period must be", "got -24h"}},

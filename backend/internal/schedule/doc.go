@@ -32,6 +32,12 @@
 // parser we refuse what would be misread: descriptors (@daily), a sixth field,
 // and malformed items that it would let pass (*-x).
 //
+// # Period with cron
+//
+// A key is due at the first fire that is at least the period, less two hours or
+// half of it, after its last rotation without the jitter. Window and jitter are
+// those of cron.
+//
 // # Window
 //
 // With a window, a rotation may begin only from a fire until window after it,

@@ -27,6 +27,14 @@ func (s Spec) Next(last time.Time, keyID string) time.Time {
 		if c == nil {
 			return time.Time{}
 		}
+		if s.Period > 0 {
+			// The period counts from the last rotation without its jitter, which would otherwise add up.
+			fire := c.prev(last)
+			from := last.Add(-min(last.Sub(fire), s.delayed(fire, keyID).Sub(fire)))
+			if rested := from.Add(s.rest() - time.Second); rested.After(last) {
+				last = rested
+			}
+		}
 		return s.delayed(c.next(last), keyID)
 	default:
 		period := max(s.Period, time.Second)
@@ -113,7 +121,7 @@ func (s Spec) delayed(fire time.Time, keyID string) time.Time {
 	if fire.IsZero() || s.JitterPercent <= 0 {
 		return fire
 	}
-	return fire.Add(s.jitter(s.Interval(fire), keyID))
+	return fire.Add(s.jitter(s.calendar().interval(fire), keyID))
 }
 
 func (s Spec) jitter(interval time.Duration, keyID string) time.Duration {

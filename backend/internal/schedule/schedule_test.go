@@ -47,7 +47,6 @@ func TestSpecRules(t *testing.T) {
 		"a period under a second":            {spec{Period: time.Millisecond}, period + "1ms"},
 		"a period with a broken second":      {spec{Period: 1500 * time.Millisecond}, period + "1.5s"},
 		"a period that is too long":          {spec{Period: 87601 * time.Hour}, period + "87601h0m0s"},
-		"both":                               {spec{Period: time.Hour, Cron: "0 3 * * *"}, "rotation_period and rotation_schedule exclude each other: give one of them"},
 		"negative jitter":                    {spec{JitterPercent: -1}, jitter + "-1"},
 		"too much jitter":                    {spec{JitterPercent: 51}, jitter + "51"},
 		"a window with a period":             {spec{Period: time.Hour, Window: time.Hour}, "rotation_window needs rotation_schedule"},
