@@ -64,7 +64,7 @@ func (b *Backend) previewIncident(
 // previewKey returns what an incident would do to one key, nil if that changes nothing.
 func (c *call) previewKey(ctx context.Context, i *incident.Incident, mode incident.Mode, t incident.Target, now time.Time) (*response.Affected, error) {
 	k, err := c.store.Key(ctx, t.KeyID)
-	if k == nil || err != nil {
+	if k == nil || err != nil || i.Role != "" && k.Role != i.Role {
 		return nil, err
 	}
 	leak := keyring.Leak{Versions: t.Versions, Digests: t.Digests, Since: now, Clock: now, Overlap: i.Overlap, Named: i.Role == ""}

@@ -3,6 +3,7 @@
 package backend
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -96,10 +97,17 @@ func (x *modelMachine) update() {
 	note := rapid.SampledFrom([]string{"", "x", "none"}).Draw(x.T, "note")
 	if note == "none" {
 		data[fieldMetadata] = object{}
+		if op == logical.PatchOperation {
+			data[fieldMetadata] = object{"note": nil}
+		}
 	} else if note != "" {
 		data[fieldMetadata] = object{"note": note}
 	}
+	former := x.ref.keys[name].role
 	role := rapid.SampledFrom(append([]string{"", "", ""}, modelRoleNames...)).Draw(x.T, "role")
+	if role != "" && (role == "t" || former == "t") {
+		role = former // see modelSecretRoles
+	}
 	if role != "" {
 		data[fieldRole] = role
 	}
@@ -120,8 +128,9 @@ func (x *modelMachine) update() {
 		if ended != "" && (ended == "true") != k.ended(x.now(), ref.roles[k.role]) {
 			return http.StatusBadRequest
 		}
-		if role != "" && role != k.role || imported != "" && imported != k.imported || ranges == "10.0.0.0/99" ||
-			scopes != "" && scopes != "role's" && !slices.Contains(ref.roles[k.role].scopes, scopes) {
+		to := cmp.Or(role, k.role)
+		if imported != "" && (to != k.role || imported != k.imported) || ranges == "10.0.0.0/99" ||
+			scopes != "" && scopes != "role's" && !slices.Contains(ref.roles[to].scopes, scopes) {
 			return http.StatusBadRequest
 		}
 		switch scopes {
@@ -148,9 +157,29 @@ func (x *modelMachine) update() {
 		if enabled != "" {
 			k.disabled = enabled == "false"
 		}
+		if to != k.role && (x.jobs[to] || x.jobs[k.role] || !ref.move(k, to, x.now())) {
+			return http.StatusBadRequest
+		}
 		return http.StatusNoContent
 	})
 	x.ownScopes(name, a)
+	if k := x.ref.keys[name]; k.role != former {
+		k.job = x.rounds[k.role]
+	}
+}
+
+// move gives a key another role, and reports whether that is allowed.
+func (m *reference) move(k *refKey, to string, now time.Time) bool {
+	r, there := m.roles[to]
+	for _, i := range m.incidents {
+		there = there && (i.closed || i.role != to && i.role != k.role)
+	}
+	if !there || r.disabled != m.roles[k.role].disabled && !k.disabled || slices.ContainsFunc(k.scopes, func(s string) bool { return !slices.Contains(r.scopes, s) }) {
+		return false
+	}
+	k.role, k.rotated = to, k.now(now)
+	k.waits = k.waits && k.in("active") == nil
+	return true
 }
 
 // drawTerms draws when a new key ends, and which former token is imported with it.

@@ -42,6 +42,9 @@ func (x *modelMachine) differs(k *refKey, shown object) string {
 	if shown[fieldEnabled] == k.disabled {
 		return fmt.Sprintf("enabled is %v", shown[fieldEnabled])
 	}
+	if role, there := shown[fieldRole]; there && role != k.role {
+		return fmt.Sprintf("its role is %v", role)
+	}
 	if ended, there := shown[fieldEnded]; there && ended != k.ended(now, x.ref.roles[k.role]) {
 		return fmt.Sprintf("ended is %v", ended)
 	}

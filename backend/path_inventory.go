@@ -194,7 +194,7 @@ func (inv *inventory) add(ctx context.Context, roleName, id string, m member) er
 		inv.addDamaged(roleName, id, "")
 		return nil
 	}
-	if m.key == nil || m.key.Leased() {
+	if m.key == nil || m.key.Leased() || m.key.Role != roleName {
 		return nil
 	}
 	r, err := inv.keeper.RoleOf(ctx, m.key)

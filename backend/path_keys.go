@@ -27,7 +27,8 @@ const (
 // imports.
 func keyInputFields() fields {
 	return join(nameFields(), importFields(), fields{
-		fieldRole:       textField("Role of the key. Required for a new key, and permanent."),
+		fieldRole: textField("Role of the key. Required for a new key. Another role moves the key: its versions stay, the limits of the new role " +
+			"apply at once, and its schedule begins anew."),
 		fieldScopes:     listField("Scopes of the key, which its role must also have. By default, the key always has all scopes of its role."),
 		fieldBoundCIDRs: listField("IP addresses and ranges from which the key is accepted. The limits of its role also apply."),
 		fieldMetadata: pairsField("Up to 64 names and values of your own, such as a customer number. verify returns them, and webhooks can filter " +
@@ -68,6 +69,10 @@ func (b *Backend) pathKeys() []*framework.Path {
 			HelpDescription: `A key is the credential of one client, and has numbered versions. The response to its
 creation has the API key. Later, the client reads its current version from static-creds.
 
+A key cannot be moved to another role while an open incident or an unfinished rotation is
+about either role, or if the new role lacks scopes that the key has of its own. The prefix
+of the new role applies from the next version on.
+
 A deleted key is refused as unknown, and its compromised versions with the code
 COMPROMISED.`,
 		},
@@ -95,7 +100,7 @@ func (b *Backend) namesOf(ctx context.Context, c *call, roleName string) ([]stri
 			if err != nil {
 				return nil, err
 			}
-			if k != nil && k.Deleted.IsZero() && !k.Leased() {
+			if k != nil && k.Deleted.IsZero() && !k.Leased() && k.Role == roleName {
 				names = append(names, k.Name)
 			}
 		}
@@ -150,11 +155,33 @@ func (b *Backend) patchKey(ctx context.Context, c *call) (*logical.Response, err
 }
 
 func (b *Backend) changeKey(ctx context.Context, c *call, id string) error {
+	for {
+		if err := b.tryChangeKey(ctx, c, id); !errors.Is(err, errMovedMeanwhile) {
+			return err
+		}
+	}
+}
+
+func (b *Backend) tryChangeKey(ctx context.Context, c *call, id string) error {
 	cause, err := c.cause()
 	if err != nil {
 		return err
 	}
-	if err := c.checkUnchangeable(ctx, id); err != nil {
+	found, err := c.store.Key(ctx, id)
+	if err != nil {
+		return err
+	}
+	if found == nil {
+		return lifecycle.ErrNoKey
+	}
+	var to *role.Role // nil unless the key moves
+	if c.has(fieldRole) && c.text(fieldRole) != found.Role && c.mayMove() {
+		defer c.store.RLockRoles(found.Role, c.text(fieldRole))()
+		to, err = b.targetRole(ctx, c, found)
+	} else {
+		err = c.sameOrigin(found)
+	}
+	if err != nil {
 		return err
 	}
 	end, err := c.keyEnd()
@@ -169,6 +196,9 @@ func (b *Backend) changeKey(ctx context.Context, c *call, id string) error {
 	before, after, r, err := c.keeper.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
 		if _, repeated = k.FindEarlier(cause.Request, "", now); repeated {
 			return k, nil
+		}
+		if c.has(fieldRole) && k.Role != found.Role {
+			return nil, errMovedMeanwhile
 		}
 		if err := c.checkEnded(k, r, now); err != nil {
 			return nil, err
@@ -188,7 +218,7 @@ func (b *Backend) changeKey(ctx context.Context, c *call, id string) error {
 		}
 		set(fieldScopes, func() { scopes := c.list(fieldScopes); next.Scopes = &scopes }, func() { next.Scopes = nil })
 		set(fieldBoundCIDRs, func() { next.BoundCIDRs = c.list(fieldBoundCIDRs) }, func() { next.BoundCIDRs = nil })
-		set(fieldMetadata, func() { next.CustomMetadata = c.pairs(fieldMetadata) }, func() { next.CustomMetadata = nil })
+		set(fieldMetadata, func() { next.CustomMetadata = c.pairsOver(fieldMetadata, k.CustomMetadata) }, func() { next.CustomMetadata = nil })
 		set(fieldEnabled, func() { next.Disabled = !c.flag(fieldEnabled) }, func() { next.Disabled = false })
 		changed = sayEnabled(changed, k, next)
 		set(fieldImportCreated, func() { next.ImportCreatedTime = made }, func() { next.ImportCreatedTime = time.Time{} })
@@ -200,6 +230,12 @@ func (b *Backend) changeKey(ctx context.Context, c *call, id string) error {
 				return nil, err
 			}
 			changed = append(changed, endWords(next))
+		}
+		if to != nil {
+			if err := c.move(ctx, next, r, to, k.Now(now)); err != nil {
+				return nil, err
+			}
+			changed, r = append(changed, "role from "+r.Name+" to "+to.Name), to
 		}
 		if len(changed) == 0 {
 			return k, nil
@@ -232,22 +268,11 @@ func scopesToCheck(c *call, next *keyring.Key) *[]string {
 	return nil
 }
 
-// checkUnchangeable returns an error if the request gives another role or import than the key
-// was made with. The same ones are accepted, so that a write can be repeated.
-func (c *call) checkUnchangeable(ctx context.Context, id string) error {
-	k, err := c.store.Key(ctx, id)
-	if err != nil {
-		return err
-	}
-	if k == nil {
-		return lifecycle.ErrNoKey
-	}
-	return c.sameOrigin(k)
-}
-
+// sameOrigin returns an error if the request gives another role or import than the key has. The
+// same ones are accepted, so that a write can be repeated.
 func (c *call) sameOrigin(k *keyring.Key) error {
 	if c.has(fieldRole) && c.text(fieldRole) != k.Role {
-		return badInput("role cannot be changed: key %q was made with role %q", k.Name, k.Role)
+		return badInput("role cannot be changed by an import or a creation: key %q has role %q. To move it, write only role to keys/%s", k.Name, k.Role, k.Name)
 	}
 	return c.sameImport(k)
 }

@@ -83,7 +83,7 @@ func (m *members) remedy(role string) string {
 }
 
 // countMembers counts the keys of a role, up to maxCounted. On the way it removes leased keys
-// that have ended, and entries that a crash has left without a key.
+// that have ended, and entries that a crash has left behind.
 func (b *Backend) countMembers(ctx context.Context, c *call, name string) (*members, error) {
 	m := &members{}
 	for part, err := range c.store.Members(ctx, name, 0) {
@@ -105,7 +105,7 @@ func (m *members) add(ctx context.Context, c *call, role, id string) error {
 	if err != nil {
 		return err
 	}
-	if k == nil || !k.Deleted.IsZero() {
+	if k == nil || !k.Deleted.IsZero() || k.Role != role {
 		return c.store.DropMember(ctx, role, id)
 	}
 	if ended, _ := k.EndedAll(c.store.Now()); ended && k.Leased() {

@@ -116,7 +116,6 @@ func badInputChangesNothing(t *testing.T, m *mount) {
 	add("PATCH", "config", fields("usage_retention", "10s"), bad, "usage_retention", "1h")
 
 	// Fields that do not go together.
-	role(say("rotation_period", "rotation_schedule"), "rotation_period", "24h", "rotation_schedule", "0 4 * * *")
 	role(say("rotation_window", "rotation_schedule"), "rotation_window", "1h")
 	role(say("rotation_schedule"), "rotation_schedule", "every day")
 	role(say("overlap_period", "max_overlap_period"), "overlap_period", "72h", "max_overlap_period", "48h")
@@ -147,7 +146,7 @@ func badInputChangesNothing(t *testing.T, m *mount) {
 	add("PATCH", "keys/acme", fields("scopes", []string{"admin"}), bad, "scopes", "not covered")
 	add("POST", "keys/new", map[string]any{}, bad, "role is required")
 	add("POST", "keys/new", fields("role", "nobody"), bad, "role")
-	add("POST", "keys/acme", fields("role", "other"), bad, "role cannot be changed")
+	add("POST", "keys/acme", fields("role", "nobody"), bad, "role", "does not exist")
 	add("POST", "keys/new", fields("role", "trading", "custom_metadata", fields("a b", "c")), bad, "custom_metadata")
 
 	// Imports.

@@ -77,6 +77,13 @@ func (r *Register) do(ctx context.Context, i *Incident, ids []string) (*Work, er
 		var k *keyring.Key
 		target, _ := TargetOf(targets, id)
 		err := panics.Guard(func() (err error) {
+			if i.Role != "" { // no key moves during the incident, but a move that failed may have left a member entry
+				if k, err = r.store.Key(ctx, id); err != nil {
+					return err
+				} else if k != nil && k.Role != i.Role {
+					return lifecycle.ErrNoKey
+				}
+			}
 			k, err = r.Keeper.EndLeaked(ctx, id, i.Leak(target, r.store.Now()), i.Mode != End, causeOf(i))
 			return err
 		})

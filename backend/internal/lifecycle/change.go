@@ -19,7 +19,7 @@ import (
 type Change func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error)
 
 // Update applies a transition to the key with this id under its lock and
-// commits the result. It returns the key before and after, and its role. The
+// commits the result. It returns the key before and after, and its role then. The
 // error is ErrNoKey, what change returned, or a failure of storage.
 func (kp *Keeper) Update(ctx context.Context, id string, change Change) (before, after *keyring.Key, r *role.Role, err error) {
 	return kp.update(ctx, id, kp.Store.Now, change)
@@ -61,6 +61,11 @@ func (kp *Keeper) update(ctx context.Context, id string, present func() time.Tim
 	}
 	if after == before {
 		return before, before, r, nil
+	}
+	if after.Role != before.Role {
+		if r, err = kp.RoleOf(ctx, after); err != nil {
+			return before, nil, nil, err
+		}
 	}
 	after.Unblock(before, now)
 	if err := kp.commit(ctx, before, after, r, now); err != nil {

@@ -41,7 +41,7 @@ func (s *Store) putIndex(ctx context.Context, k *keyring.Key) error {
 // CommitKey stores next in place of prev, after filing it in the due index under due, which
 // is zero if nothing is due. prev is nil for a new key, whose other index entries are written
 // first; the caller then holds the locks of its role, name and digests, too. The caller always
-// holds the lock of the key.
+// holds the lock of the key, and those of both roles if next has another role than prev.
 //
 // If the write took so long that an overlap which begins with it would be cut short, CommitKey
 // extends the overlap and writes the key again. It keeps the list of keys that Rollovers
@@ -58,6 +58,12 @@ func (s *Store) CommitKey(ctx context.Context, prev, next *keyring.Key, due time
 		filed = prev.NextTick
 	} else if err := s.putIndex(ctx, next); err != nil {
 		return err
+	}
+	moved := prev != nil && prev.Role != next.Role
+	if moved {
+		if err := s.put(ctx, memberPath(next.Role, next.ID), struct{}{}); err != nil {
+			return err
+		}
 	}
 	minute, err := s.due.file(ctx, next.ID, due, filed, s.clock.Now())
 	if err != nil {
@@ -90,6 +96,10 @@ func (s *Store) CommitKey(ctx context.Context, prev, next *keyring.Key, due time
 	if before && !after {
 		// If this fails, the entry stays although the rollover is over; see Rollovers.
 		_ = s.remove(ctx, rolloverPrefix+next.ID)
+	}
+	if moved {
+		// If this fails, the entry stays; see Members.
+		_ = s.remove(ctx, memberPath(prev.Role, next.ID))
 	}
 	s.forgetPruned(ctx, prev, next)
 	return nil

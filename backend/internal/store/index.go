@@ -56,9 +56,9 @@ type Part struct {
 // shards have any. To answer that, storage walks all members.
 const fewMembers = 2
 
-// Members goes through the keys of a role, from a shard on. Some of the keys may not exist. Each
-// step costs one list, and may return no keys. There are at most two steps more than keys, however
-// many shards there are. After an error it ends.
+// Members goes through the keys of a role, from a shard on. After a failed write, a key may not
+// exist or have another role: callers check that. Each step costs one list, and may return no keys.
+// There are at most two steps more than keys, however many shards there are. After an error it ends.
 func (s *Store) Members(ctx context.Context, roleName string, shard int) iter.Seq2[Part, error] {
 	return func(yield func(Part, error) bool) {
 		var filled []int // the shards that have keys, nil as long as that is not known
@@ -108,7 +108,8 @@ func (s *Store) SomeMembers(ctx context.Context, roleName string, most int) (ids
 	return ids, false, nil
 }
 
-// DropMember removes a member entry whose key does not exist.
+// DropMember removes a member entry whose key does not exist or has another role. The caller holds
+// the lock of the role, so that no key moves into it.
 func (s *Store) DropMember(ctx context.Context, roleName, id string) error {
 	return s.remove(ctx, memberPath(roleName, id))
 }

@@ -138,6 +138,19 @@ func (s *Store) RLockRole(name string) func() {
 	return l.RUnlock
 }
 
+// RLockRoles is RLockRole for the two roles between which a key moves. They may share a lock.
+func (s *Store) RLockRoles(from, to string) (unlock func()) {
+	locks := locksutil.LocksForKeys(s.roleLocks, []string{from, to})
+	for _, l := range locks {
+		l.RLock()
+	}
+	return func() {
+		for _, l := range locks {
+			l.RUnlock()
+		}
+	}
+}
+
 // LockDigests locks the digests of the tokens of an import. They are locked after LockName
 // and before LockKey, and always in the same order.
 func (s *Store) LockDigests(digests []token.Digest) (unlock func()) {

@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: MPL-2.0
+
+package role
+
+import (
+	"time"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
+)
+
+// Adopt makes k, a key of former, a key of r, in place. Its versions and their deadlines stay. Its
+// schedule begins anew at now, but it does not rotate while clients may still sleep by the
+// refresh interval of former, if they would miss the overlap.
+func (r *Role) Adopt(k *keyring.Key, former *Role, now time.Time) {
+	k.Role, k.LastRotation, k.Blocked = r.Name, now, ""
+	if _, ok := k.Active(); (!ok || k.Unclaimed) && !k.Dormant() {
+		return // it needs a version, whatever the schedule
+	}
+	k.RotateAt = time.Time{}
+	told := former.RefreshTold(now)
+	awake, next := now.Add(told+wakeSlack), r.Schedule().Next(now, k.ID)
+	if told > r.Refresh() && !next.IsZero() && next.Add(r.OverlapPeriod).Before(awake) {
+		k.RotateAt = awake
+	}
+}
