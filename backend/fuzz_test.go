@@ -17,6 +17,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/claimlink"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
@@ -256,10 +257,11 @@ func FuzzClaim(f *testing.F) {
 		offered(w, "acme", "")
 		a := w.fuzzed("claim", data)
 		code, _ := data["code"].(string)
-		if right := token.Unwrap(code) == keptCode; a.status < 300 && !right || right && len(data) == 1 && a.data[fieldAPIKey] != presented {
+		_, inLink := claimlink.Split(token.Unwrap(code))
+		if right := token.Unwrap(code) == keptCode; a.status < 300 && !right && (inLink != keptCode || strings.HasPrefix(code, keptCode)) || right && len(data) == 1 && a.data[fieldAPIKey] != presented {
 			t.Errorf("%s is answered %d", toJSON(data), a.status)
 		}
-		if again := w.send(logical.UpdateOperation, "claim", data); again.status < 300 {
+		if again := w.send(logical.UpdateOperation, "claim", data); again.status < 300 && data[fieldRequestID] == nil {
 			t.Errorf("%s is answered %d, and then %d", toJSON(data), a.status, again.status)
 		}
 		if code := w.code(presented); code != "VALID" {

@@ -7,10 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/claimlink"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 )
 
@@ -79,6 +79,15 @@ func (c *Claims) attach(take func(Key)) {
 // before, or its time is over.
 var ErrClaim = errors.New("the claim code cannot be redeemed: it is unknown, was redeemed before, or its time is over")
 
+// noCodeError is the ErrClaim for a link without a code.
+type noCodeError struct{}
+
+func (noCodeError) Error() string {
+	return "the link has no claim code: if a mail filter has replaced it, open it in a browser, and copy the address from there"
+}
+
+func (noCodeError) Unwrap() error { return ErrClaim }
+
 // Redeem exchanges a link, or the code in it, for a key and makes that the current one. The link
 // must be https, or lead to this machine. Redeem returns ErrClaim if the code is unknown, was
 // redeemed before, or is too old. After any other error it is not known whether the code was used
@@ -98,13 +107,15 @@ func (c *Claims) redeem(ctx context.Context, code, message string) (Key, error) 
 		before, _ = c.kept() // there may be none
 	}
 	address, messages := before.Address, before.Messages
-	code = strings.Trim(strings.TrimSpace(code), "<>\"'")
-	if link, behind, isLink := strings.Cut(code, "#"); isLink {
+	link, code := claimlink.Split(code)
+	if code == "" {
+		return Key{}, noCodeError{}
+	}
+	if link != "" {
 		var err error
 		if address, err = addressOf(link); err != nil && c.Client == nil {
 			return Key{}, err
 		}
-		code = behind
 	}
 	obtain := func() (stored, error) {
 		got, err := c.claim(ctx, address, code)

@@ -4,12 +4,15 @@ import { createHmac, timingSafeEqual } from "node:crypto";
 import { ClaimError, VaultError } from "./errors.js";
 import { Exchange } from "./exchange.js";
 import type { Fetched, Key, Origin } from "./key.js";
+import { splitLink } from "./link.js";
 import { shown } from "./shown.js";
 import { Store, StoreError } from "./store.js";
 import { Client, keyOf, type VaultOptions } from "./vault.js";
 
 const tolerance = 300; // seconds
 const remembered = 256;
+const noCode =
+  "the link has no claim code: if a mail filter has replaced it, open it in a browser, and copy the address from there";
 
 /** What `claims` may be told besides the path of its file. */
 export interface ClaimsOptions extends VaultOptions {
@@ -114,9 +117,10 @@ export class Claims implements Origin {
 
   /** Claims a key and replaces the stored one in one step. */
   async #redeem(text: string, message?: string): Promise<Key> {
-    const [, link, code = ""] = /^[<"'\s]*(?:(.*)#)?(.*?)[>"'\s]*$/s.exec(text) ?? [];
+    const { page, code } = splitLink(text);
+    if (!code) throw new ClaimError(noCode);
     const before = await this.#store.read().catch(() => undefined);
-    const address = link === undefined ? before?.address : addressOf(link);
+    const address = page ? addressOf(page) : before?.address;
     const client = this.#clientFor(address) ?? this.#client;
     const { key } = await this.#store.fill(async () => {
       const key = await this.#claim(client, code);

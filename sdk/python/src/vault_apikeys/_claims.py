@@ -21,12 +21,17 @@ from urllib.parse import urlsplit
 from ._errors import ClaimError, VaultError
 from ._exchange import Exchange
 from ._key import Fetched, Hidden, Key, Quiet
+from ._link import split_link
 from ._shown import shown
 from ._store import Kept, Store, StoreError
 from ._vault import Client, key_of
 
 TOLERANCE = 300
 REMEMBERED = 256
+NO_CODE = (
+    "the link has no claim code: if a mail filter has replaced it, "
+    "open it in a browser, and copy the address from there"
+)
 
 
 def claims(
@@ -120,7 +125,9 @@ class Claims(Quiet):
             return self._redeem(code)
 
     def _redeem(self, code: str, message: str = "") -> Key:
-        link, _, code = code.strip().strip("<>\"'").rpartition("#")
+        link, code = split_link(code)
+        if not code:
+            raise ClaimError(NO_CODE)
         address, messages = self._store.origin()
         if link:
             address = _address(link)
