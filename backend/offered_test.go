@@ -4,8 +4,11 @@ package backend
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/vault/sdk/logical"
 )
 
 // TestARotationNeverActivatesAnOfferedVersion checks that a new version is made, whoever rotates the key.
@@ -103,5 +106,67 @@ func TestALinkGivesTheOfferedVersionUnlessItIsDoubtful(t *testing.T) {
 		if v, _ := older.ForHandover(); v.Number != want {
 			t.Errorf("after an exchange from %s with an older plugin, a link gives version %d, want %d", address, v.Number, want)
 		}
+	}
+}
+
+func TestALostAnswerToAClaimCanBeAskedForAgain(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.selfRole(nil)
+	m.key("acme", nil)
+	second := m.rotate("acme", nil)
+	ends := stamp(m.clock.Now().Add(time.Hour))
+	link := "https://filter.example.net/?url=https%3A%2F%2Fkeys.example.com%2F%23" + text(t, m.write("handover/acme", nil)["code"]) + "&data=1"
+	claims := func(id string) *answer {
+		return m.request(logical.UpdateOperation, claimPattern, object{"code": link, fieldRequestID: id})
+	}
+	if a := claims("not an id"); a.status != http.StatusBadRequest || !strings.Contains(a.errText, "request_id must be") {
+		t.Fatalf("a wrong id is answered %s", a)
+	}
+	if a := claims("mine"); a.data[fieldAPIKey] != second || a.data[fieldOverlapEnds] != ends {
+		t.Fatalf("the link is answered %s", a)
+	}
+	m.rotate("acme", nil)
+	m.pass(9 * time.Minute)
+	if a := claims("mine"); a.data[fieldAPIKey] != second {
+		t.Errorf("the repetition is answered %s", a)
+	}
+	if told := toJSON(m.read("history/acme")); strings.Count(told, "claim.redeemed") != 1 || strings.Contains(told, "claim.reused") {
+		t.Errorf("the history is %s", told)
+	}
+	if a := claims("another"); a.errText != errNoClaim.Error() {
+		t.Errorf("another client is answered %s", a)
+	}
+	m.pass(time.Minute)
+	if a := claims("mine"); a.errText != errNoClaim.Error() {
+		t.Errorf("after ten minutes, the repetition is answered %s", a)
+	}
+}
+
+func TestAnOperatorIsToldWhatTheCustomerHasJustGot(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.selfRole(nil)
+	warns := func(path string, data object, want string) {
+		t.Helper()
+		a := m.request(logical.UpdateOperation, path, data)
+		if got := strings.Join(a.warnings, "\n"); a.status != http.StatusOK || !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s answers %s with the warnings %q, want %q", path, a, got, want)
+		}
+	}
+	m.key("twice", nil)
+	warns("rotate/twice", nil, "")
+	warns("rotate/twice", nil, "replaced lately: version 2")
+	for name, c := range map[string]struct {
+		verb string
+		data object
+		want string
+	}{
+		"a": {"rotate", nil, "It ends at"}, "b": {"rollback", nil, "It ends at"}, "c": {"rollback", object{fieldRevokeNewer: true}, "It is refused"},
+		"d": {"revoke", object{fieldVersion: 2, fieldRotate: true}, "It ends at"},
+	} {
+		m.key(name, nil)
+		m.exchange(m.rotate(name, object{fieldOverlapPeriod: 0}))
+		warns(c.verb+"/"+name, c.data, "got version 3 at rotate-self, and may be about to install it. "+c.want)
 	}
 }

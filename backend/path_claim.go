@@ -16,6 +16,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/webhook"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/claimlink"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
@@ -29,13 +30,21 @@ func (b *Backend) pathClaim() []*framework.Path {
 	return []*framework.Path{{
 		Pattern:      claimPattern,
 		DisplayAttrs: display("claim"),
-		Fields:       fields{"code": required(secret(textField("The claim code, or the link that contains it.")))},
+		Fields: fields{
+			"code": required(secret(textField("The claim code, or the link that contains it."))),
+			fieldRequestID: textField("A random text that makes the request idempotent: for 10 minutes, the same code and id return " +
+				"the same API key again. 1 to 128 of A-Z a-z 0-9 _ . : -."),
+		},
 		Operations: map[logical.Operation]framework.OperationHandler{
 			logical.UpdateOperation: b.forwarded(b.claim, "Exchange a claim code for the API key.", "redeem", answers("The API key.", fields{
 				fieldAPIKey:  always(secret(textField("The API key."))),
 				fieldKeyID:   always(textField("Id of the key.")),
 				fieldName:    textField("Name of the key. Leased keys have none."),
 				fieldVersion: always(intField("Number of the version.")),
+
+				fieldOverlapEnds: timeField("End of the old API key. Absent if no old one is in its overlap."),
+				fieldOverlapPeriod: durationField("How long the old API key is accepted after the first use of this one. " +
+					"Only for a version that a customer has requested and not used yet."),
 			})),
 		},
 		HelpSynopsis: "Exchange a claim code for an API key, without a Vault token.",
@@ -54,18 +63,25 @@ func (b *Backend) claim(ctx context.Context, c *call) (*logical.Response, error)
 	if err := b.admitStranger(c); err != nil { // a code has 256 bits, so nobody can guess one
 		return nil, err
 	}
+	request := c.req.ID
+	if id := c.text(fieldRequestID); id != "" {
+		if !requestIDShape.MatchString(id) {
+			return nil, badInput("request_id must be 1 to 128 of A-Z a-z 0-9 _ . : -")
+		}
+		request = claim.ClientRequest(id)
+	}
 	// The key is read first, so that a code is used up only for a key that can be
 	// handed out.
 	code := token.Unwrap(c.text("code"))
-	if _, behind, isLink := strings.Cut(code, "#"); isLink {
-		code = behind
+	if page, inLink := claimlink.Split(code); page != "" || strings.HasPrefix(code, "#") {
+		code = inLink
 	}
-	grant, err := c.claims.Peek(ctx, code, c.req.ID)
+	grant, err := c.claims.Peek(ctx, code, request)
 	data := map[string]any{}
 	if err == nil {
 		if data, err = b.claimed(ctx, c, grant); err == nil {
 			version, _ := data[fieldVersion].(int)
-			grant, err = c.claims.Redeem(ctx, code, c.req.ID, version)
+			grant, err = c.claims.Redeem(ctx, code, request, version)
 		}
 	}
 	switch {
@@ -108,7 +124,9 @@ func (b *Backend) claimed(ctx context.Context, c *call, grant claim.Grant) (map[
 		if k.HandoverID != grant.EventID {
 			return nil, errNoClaim
 		}
-		v, _ = k.ForHandover()
+		if grant.Version == 0 { // a repeated request gets the same version
+			v, _ = k.ForHandover()
+		}
 	}
 	apiKey, err := c.keeper.Reveal(k, v)
 	if err == nil && apiKey == "" && len(grant.Sealed) > 0 {
@@ -126,6 +144,10 @@ func (b *Backend) claimed(ctx context.Context, c *call, grant claim.Grant) (map[
 	}
 	data := map[string]any{fieldAPIKey: apiKey, fieldKeyID: k.ID, fieldVersion: v.Number}
 	putIfSet(data, fieldName, k.Name)
+	putTime(data, fieldOverlapEnds, oldKeyEnds(k, v.Number, c.store.Now()))
+	if v.Offered() && v.State == keyring.StatePending {
+		data[fieldOverlapPeriod] = seconds(v.PlannedOverlap)
+	}
 	return data, nil
 }
 

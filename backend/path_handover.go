@@ -14,6 +14,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 const (
@@ -27,6 +28,8 @@ const (
 )
 
 func (b *Backend) pathHandover() []*framework.Path {
+	made := fieldsOf[response.Handover]()
+	secret(made["code"])
 	return []*framework.Path{{
 		Pattern:      handoverPattern,
 		DisplayAttrs: display("handover"),
@@ -34,20 +37,15 @@ func (b *Backend) pathHandover() []*framework.Path {
 			"ttl": durationField("Lifetime of the code, from 1 minute to 90 days. By default 7 days."),
 		}),
 		Operations: map[logical.Operation]framework.OperationHandler{
-			logical.UpdateOperation: b.forwarded(b.handOver, "Create a claim code, with which a client can fetch its key.", "create", answers("The code.", fields{
-				"code":          always(secret(textField("The claim code."))),
-				fieldExpireTime: always(timeField("When the code expires.")),
-				fieldName:       always(textField("Name of the key.")),
-				fieldKeyID:      always(textField("Id of the key.")),
-				fieldVersion:    always(intField("Number of the active version.")),
-			})),
+			logical.UpdateOperation: b.forwarded(b.handOver, "Create a claim code, with which a client can fetch its key.", "create", answers("The code.", made)),
 		},
 		HelpSynopsis: "Create a claim code for a client without access to Vault.",
 		HelpDescription: `Creates a claim code, which you send to the client. The client exchanges it for its API
 key at claim, without a Vault token.
 
-The code works once, and returns the version that is active at that time. A new code
-invalidates the previous one. The key is not rotated.`,
+The code works once, and returns the version that is active at that time, or a newer one
+that the customer has requested at rotate-self and not used yet. A new code invalidates
+the previous one. The key is not rotated.`,
 	}}
 }
 
@@ -97,11 +95,12 @@ func (b *Backend) handOver(ctx context.Context, c *call) (*logical.Response, err
 	if err != nil {
 		return nil, err
 	}
-	active, _ := k.Active()
+	v, _ := k.ForHandover()
 	c.warnClosed(k, r.Policy())
-	data := map[string]any{"code": code, fieldName: k.Name, fieldKeyID: k.ID, fieldVersion: active.Number}
-	putTime(data, fieldExpireTime, expires)
-	return &logical.Response{Data: data}, nil
+	now := k.Now(c.store.Now())
+	return responseOf(response.Handover{
+		Code: code, Expires: expires, Name: k.Name, KeyID: k.ID, Version: v.Number, KeyState: keyState(k, r, now), OldEnds: oldKeyEnds(k, v.Number, now),
+	}), nil
 }
 
 // checkHandover returns an error if the key has no version that can be handed over.

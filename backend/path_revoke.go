@@ -79,6 +79,9 @@ func (b *Backend) revokeKey(ctx context.Context, c *call) (*logical.Response, er
 	}
 	if made.Version > 0 {
 		c.warnClosed(made.Key, made.Role.Policy())
+		if !o.Compromised && !o.All {
+			c.warnOfOffer(k, made.Key)
+		}
 		v, _ := made.Key.Version(made.Version)
 		data[fieldVersion], data[fieldState] = made.Version, v.State.String()
 		putIfSet(data, fieldAPIKey, made.Token)

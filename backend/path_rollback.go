@@ -56,6 +56,7 @@ func (b *Backend) rollbackKey(ctx context.Context, c *call) (*logical.Response, 
 		if err != nil {
 			return nil, err
 		}
+		c.warnOfOffer(k, next)
 		return next, c.tellAccepted(ctx, suspects, k, next, cause)
 	})
 }

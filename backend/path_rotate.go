@@ -65,6 +65,10 @@ func (b *Backend) rotateKey(ctx context.Context, c *call) (*logical.Response, er
 		return nil, err
 	}
 	c.warnShortOverlap(made)
+	c.warnOfOffer(k, made.Key)
+	if !wish.CutsOver() {
+		c.warnOfRecentRotation(k, made.Key)
+	}
 	if v, ok := made.Key.Version(made.Version); ok && v.State == keyring.StatePending {
 		delay := made.Role.ActivationDelay
 		if wish.ActivationDelay != nil {

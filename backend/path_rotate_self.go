@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/anomaly"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
@@ -73,7 +74,8 @@ over.`,
 // ofOperator are the fields of verify that are not for the holder of the key.
 var ofOperator = []string{fieldName, fieldRole, fieldMetadata}
 
-// errNotHeld is the answer to every API key that its holder cannot replace, whatever the reason.
+// errNotHeld is the answer to every API key that its holder cannot replace; see holder.refusal
+// for the exception.
 var errNotHeld = badInput("api_key is not a key that can be replaced here: it is unknown, has ended, or may not be used from this address, " +
 	"or its role does not allow it")
 
@@ -129,8 +131,26 @@ func (h *holder) version(k *keyring.Key, r *role.Role, now time.Time) (int, erro
 	return v.Number, nil
 }
 
+// refusal returns the error for a version that is refused. It says when the version has ended, if its
+// holder could replace it before. Who has found a leaked one learns nothing.
+func (h *holder) refusal(ctx context.Context, c *call, now time.Time) error {
+	k := h.key
+	v, _ := k.Version(h.verdict.Version)
+	var ended clock.Soonest
+	if ended.Add(v.EndedAt(k.Now(now))); k.OverAt(now) {
+		ended.Add(k.ExpireTime)
+	}
+	if ended.IsZero() || !k.Deleted.IsZero() || k.Leased() || v.Imported || k.Exposed(v.Number) {
+		return errNotHeld
+	}
+	if r, err := c.keeper.RoleOf(ctx, k); err != nil || !r.SelfRotation {
+		return errNotHeld
+	}
+	return badInput("api_key is not a key that can be replaced here: it ended at %s", stamp(ended.Time))
+}
+
 // holderOf finds the key that the caller has. If the key is refused, that counts like a refused use;
-// otherwise it counts as no use. The error is errNotHeld for each key that the caller may not replace.
+// otherwise it counts as no use. There is an error for each key that the caller may not replace.
 func (b *Backend) holderOf(ctx context.Context, c *call) (*holder, error) {
 	if err := b.admitStranger(c); err != nil {
 		return nil, err
@@ -168,7 +188,7 @@ func (b *Backend) holderOf(ctx context.Context, c *call) (*holder, error) {
 	case h.verdict.Code != record.CodeValid:
 		c.countVerdict(h.key, h.verdict, q, usage.SourceName("", c.req.Path), now)
 		b.count("verifications", h.key.Role, string(h.verdict.Code), 1)
-		return nil, errNotHeld
+		return nil, h.refusal(ctx, c, now)
 	}
 	r, err := c.keeper.RoleOf(ctx, h.key)
 	if err != nil {

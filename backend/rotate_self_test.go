@@ -123,7 +123,7 @@ func TestARotationWithoutOverlapLocksTheHolderOut(t *testing.T) {
 	third := m.rotate("acme", object{fieldOverlapPeriod: 0})
 	m.wantCodes("RETIRED RETIRED VALID", first, second, third)
 	for _, old := range []string{first, second} {
-		if a := m.held(rotateSelfPattern, old, "192.0.2.7", ""); a.errText != errNotHeld.Error() {
+		if a := m.held(rotateSelfPattern, old, "192.0.2.7", ""); a.status != http.StatusBadRequest || !strings.HasSuffix(a.errText, "it ended at "+stamp(m.clock.Now())) {
 			t.Errorf("an old key is answered %s", a)
 		}
 	}
@@ -138,7 +138,7 @@ func TestWhatItsHolderCannotReplace(t *testing.T) {
 	m.selfRole(object{fieldScopes: []any{"a", "b"}})
 	m.write("roles/other", nil)
 	m.write("roles/closed", object{"self_rotation": true})
-	ended := m.key("ended", nil)
+	ended := m.key("ended", object{fieldRole: "other"})
 	m.rotate("ended", object{fieldOverlapPeriod: 0})
 	leaked := m.key("leaked", nil)
 	m.write("incidents/soon", object{"tokens": leaked, "mode": "rotate", fieldOverlapPeriod: "30m", fieldReason: "a drill"})
@@ -160,7 +160,7 @@ func TestWhatItsHolderCannotReplace(t *testing.T) {
 		wrongEnd = good[:len(good)-1] + "y"
 	}
 	for what, one := range map[string]struct{ apiKey, address, sourceIP string }{
-		"an ended key": {apiKey: ended}, "one that has leaked and is still accepted": {apiKey: leaked}, "one that was reported": {apiKey: reported},
+		"an ended one of another role": {apiKey: ended}, "one that has leaked and is still accepted": {apiKey: leaked}, "one that was reported": {apiKey: reported},
 		"a narrowed one": {apiKey: narrowed}, "an imported one": {apiKey: "imported-elsewhere-0123456789"}, "a leased one": {apiKey: leasedToken},
 		"a disabled one": {apiKey: disabled}, "one of a disabled role": {apiKey: closed}, "one of a role that does not allow it": {apiKey: m.key("other", object{fieldRole: "other"})},
 		"one with a wrong end": {apiKey: wrongEnd}, "one of another mount": {apiKey: newMount(t).foreignKey()}, "nothing": {apiKey: ""}, "a text": {apiKey: "a text"},

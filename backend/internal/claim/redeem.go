@@ -5,15 +5,38 @@ package claim
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 )
 
-// repeatWithin is how long the request that redeemed a code may redeem it again. Vault
-// repeats a request whose plugin process died.
-const repeatWithin = 2 * time.Minute
+const (
+	// repeatWithin is how long the request that redeemed a code may redeem it again. Vault
+	// repeats a request whose plugin process died.
+	repeatWithin = 2 * time.Minute
+	// RetryWithin is the same for a request that its client has given an id.
+	RetryWithin = 10 * time.Minute
+
+	clientPrefix = "client:"
+)
+
+// ClientRequest returns the request for Peek and Redeem that stands for the id of a client. With
+// the code, that id gives the key, so only its hash is stored.
+func ClientRequest(id string) string {
+	sum := sha256.Sum256([]byte(id))
+	return clientPrefix + hex.EncodeToString(sum[:])
+}
+
+// repeatEnd returns until when a request that has redeemed a code may do so again.
+func repeatEnd(request string, redeemed time.Time) time.Time {
+	if strings.HasPrefix(request, clientPrefix) {
+		return redeemed.Add(RetryWithin)
+	}
+	return redeemed.Add(repeatWithin)
+}
 
 // Peek returns what Redeem would return, and does not use the code up. With it, the caller
 // makes sure that it can hand out the key before it calls Redeem.
@@ -34,8 +57,8 @@ func (c *Codes) Peek(ctx context.Context, code, request string) (Grant, error) {
 // it returns the Grant with ErrReused: the caller raises an alarm, and does not hand out the
 // key. For any other code it returns ErrUnknown.
 //
-// request is Vault's id of the request, and may be empty. version is the version that the
-// caller hands out. It is stored if the code is for none in particular.
+// request is Vault's id of the request or a ClientRequest, and may be empty. version is the
+// version that the caller hands out. It is stored if the code is for none in particular.
 //
 // The redemption is stored before Redeem returns. After a crash in between, only the same
 // request, which Vault repeats, can redeem the code. If storing it fails, the redemption
@@ -67,7 +90,7 @@ func (c *Codes) Redeem(ctx context.Context, code, request string, version int) (
 	}
 	if len(sealed) > 0 && request != "" {
 		// The key stays in the entry for a repeated request.
-		if err := c.fileEnd(ctx, at, now.Add(repeatWithin)); err != nil {
+		if err := c.fileEnd(ctx, at, repeatEnd(request, now)); err != nil {
 			return Grant{}, fmt.Errorf("redeem a claim: %w", err)
 		}
 	} else {
@@ -114,8 +137,8 @@ func (c *Codes) find(ctx context.Context, at location, request string) (e *entry
 		return nil, false, fmt.Errorf("read a claim: %w", err)
 	case e == nil:
 		return nil, false, ErrUnknown
-	case !e.Redeemed.IsZero() && request != "" && e.Request == request && c.clock.Now().Before(e.Redeemed.Add(repeatWithin)):
-		return e, true, nil // Vault repeats a request only if it was not answered
+	case !e.Redeemed.IsZero() && request != "" && e.Request == request && c.clock.Now().Before(repeatEnd(request, e.Redeemed)):
+		return e, true, nil // a request is repeated only if it was not answered
 	case !e.Redeemed.IsZero():
 		failed, ok := c.unconfirmed.Get(at.digest)
 		if !ok || failed.mark != e.Redemption {

@@ -276,7 +276,7 @@ func (c *Codes) sweepEntry(ctx context.Context, at location, record RecordFunc) 
 	}
 	last := e.Expires
 	if !e.Redeemed.IsZero() {
-		last = e.Redeemed.Add(repeatWithin)
+		last = repeatEnd(e.Request, e.Redeemed)
 	}
 	over := len(e.Sealed) > 0 && !c.clock.Now().Before(last)
 	if !over && !e.Unrecorded {

@@ -79,11 +79,7 @@ type Delivery struct {
 }
 
 // Handover is a code for a key.
-type Handover struct {
-	Code    string    `json:"code"`
-	Name    string    `json:"name"`
-	Expires time.Time `json:"expire_time"`
-}
+type Handover = response.Handover
 
 // ImportResult is the result of the import of one key.
 type ImportResult struct {

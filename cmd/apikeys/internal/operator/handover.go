@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
@@ -37,7 +38,7 @@ func handoverCommand() *Command {
 `,
 		options: func(flags *flag.FlagSet) {
 			flags.StringVar(&page, "page", "", "URL of the customer page of a gateway, with https. Without it, the CSV has codes instead of links.")
-			flags.StringVar(&role, "role", "", "All keys of this role that were not fetched or used yet.")
+			flags.StringVar(&role, "role", "", "All keys of this role that were not fetched or used yet, except disabled and expired ones.")
 			flags.Var(life, "ttl", "Lifetime of the codes, such as 14d. The default is 7 days.")
 		},
 		run: func(ctx context.Context, s *session, args []string) error {
@@ -51,9 +52,11 @@ func handoverCommand() *Command {
 				fields["ttl"] = int(life.Seconds())
 			}
 			var to []recipient
+			listed := map[string]bool{"": true} // a second code for a key would invalidate the first
 			for _, name := range args {
 				// A list of names that was written on Windows has a carriage return in each line.
-				if name = strings.TrimSpace(name); name != "" {
+				if name = strings.TrimSpace(name); !listed[name] {
+					listed[name] = true
 					to = append(to, recipient{name: name})
 				}
 			}
@@ -93,20 +96,34 @@ const handOverAgain = "Run the command again: new codes replace the first ones"
 // gives up: it probably may hand over none.
 const maxForbidden = 5
 
-// recipient is a key to hand over, with its contact if that is known.
-type recipient struct{ name, contact string }
+// recipient is a key to hand over, and what is known of it.
+type recipient struct {
+	name string
+	key  *engine.Key // nil unless it was read
+}
+
+// isClosed reports whether a key in this state is refused as a whole.
+func isClosed(state string) bool { return state == "disabled" || state == "expired" }
 
 // waitingKeys returns the keys of a role that nobody has fetched or used yet.
 func waitingKeys(ctx context.Context, s *session, role string) (all []recipient, err error) {
+	closed := 0
 	for keys, err := range s.engine.Inventory(ctx, role, false) {
 		if err != nil {
 			return nil, missingRole(ctx, s, role, err)
 		}
 		for i := range keys {
-			if k := &keys[i]; !k.Collected && k.Current > 0 {
-				all = append(all, recipient{k.Name, k.Contact()})
+			switch k := keys[i]; {
+			case k.Collected || k.Current == 0:
+			case isClosed(k.State):
+				closed++
+			default:
+				all = append(all, recipient{k.Name, &k})
 			}
 		}
+	}
+	if closed > 0 {
+		s.Note("Left out, because disabled or expired: %s.", plural(closed, "key"))
 	}
 	return all, nil
 }
@@ -115,13 +132,14 @@ func waitingKeys(ctx context.Context, s *session, role string) (all []recipient,
 // command ends early. If one key is refused, it goes on with the others.
 func handOver(ctx context.Context, s *session, to []recipient, page string, fields map[string]any) error {
 	mailing := newMailing(s)
-	if err := mailing.begin(); err != nil {
+	if err := mailing.begin(to); err != nil {
 		return fmt.Errorf("the output cannot be written: %w. No code was made", err)
 	}
 	progress := s.Progress("%d codes made ...")
 	made, refused, forbidden := 0, 0, 0
 	var denied error             // says what the token's policy lacks
 	unread, why := 0, error(nil) // keys that have a code but could not be read, and the last reason
+	olderEngine := false
 	for i, r := range to {
 		h, err := s.engine.HandOver(ctx, r.name, fields)
 		if forbidden++; !engine.IsForbidden(err) {
@@ -145,20 +163,22 @@ func handOver(ctx context.Context, s *session, to []recipient, page string, fiel
 			}
 			return errors.Join(mailing.end(), fmt.Errorf("%s: %w. %s", r.name, err, rest))
 		}
-		oldEnds := ""
-		if k, err := s.engine.Key(ctx, r.name); err != nil {
-			unread, why = unread+1, err
-		} else {
-			r.contact = k.Contact()
-			if ends := k.OldEnds(s.Now()); !ends.IsZero() {
-				oldEnds = ends.UTC().Format("2006-01-02 15:04")
+		if isClosed(h.KeyState) {
+			progress.End()
+			s.Note("%s is %s: its code gives a key that is refused.", console.Plain(r.name), h.KeyState)
+		}
+		if r.key == nil || h.KeyState == "" { // an older engine does not say when the old key ends
+			if k, err := s.engine.Key(ctx, r.name); err != nil {
+				unread, why, olderEngine = unread+1, err, h.KeyState == ""
+			} else {
+				r.key, h.OldEnds = &k.Key, k.OldEnds(s.Now())
 			}
 		}
 		link := h.Code
 		if page != "" {
 			link = page + "#" + h.Code // no log has what follows the #
 		}
-		if err := mailing.add(code{r.name, r.contact, link, lastDay(h.Expires, s.Now()).UTC().Format("2006-01-02"), oldEnds}); err != nil {
+		if err := mailing.add(r.line(h, link, s.Now())); err != nil {
 			progress.End()
 			return fmt.Errorf("the output cannot be written: %w. %s before; the code for %s is lost. %s", err, codesMade(made), r.name, handOverAgain)
 		}
@@ -167,7 +187,7 @@ func handOver(ctx context.Context, s *session, to []recipient, page string, fiel
 	}
 	progress.End()
 	if unread > 0 {
-		tellUnread(s, unread, why)
+		tellUnread(s, unread, olderEngine, why)
 	}
 	if err := mailing.end(); err != nil {
 		return fmt.Errorf("the output cannot be written: %w. %s", err, handOverAgain)
@@ -182,6 +202,22 @@ func handOver(ctx context.Context, s *session, to []recipient, page string, fiel
 	return nil
 }
 
+// line returns the line of the mailing for the recipient's code.
+func (r recipient) line(h *engine.Handover, link string, now time.Time) code {
+	c, ends := code{Name: r.name, Link: link}, h.Expires
+	if r.key != nil {
+		c.Contact = r.key.Contact()
+		if end := r.key.Expires; !end.IsZero() && end.Before(ends) {
+			ends = end // after that, the link gives a key that is refused
+		}
+	}
+	c.LastDay = lastDay(ends, now).UTC().Format(time.DateOnly)
+	if !h.OldEnds.IsZero() {
+		c.OldKeyEnds = h.OldEnds.UTC().Format("2006-01-02 15:04")
+	}
+	return c
+}
+
 // lastDay returns a time on the last day on which a code can be exchanged until the evening: the one before it ends,
 // but not before now.
 func lastDay(expires, now time.Time) time.Time {
@@ -193,12 +229,16 @@ func lastDay(expires, now time.Time) time.Time {
 
 // tellUnread says which cells of the mailing are empty because n keys could not be read. Otherwise an empty
 // old_key_ends would look as if there were no old key, and the customer would be told so.
-func tellUnread(s *session, n int, err error) {
+func tellUnread(s *session, n int, olderEngine bool, err error) {
+	empty := "the contact is empty there"
+	if olderEngine {
+		empty = "old_key_ends is empty there, and perhaps the contact"
+	}
 	why := engine.Reason(err)
 	if engine.IsForbidden(err) {
 		why = "your token may not read keys. Its policy needs: " + engine.PolicyFor(s.commands.Mount, err)
 	}
-	s.Note("%s could not be read, so old_key_ends is empty there, and perhaps the contact: %s", plural(n, "key"), console.Plain(why))
+	s.Note("%s could not be read, so %s: %s", plural(n, "key"), empty, console.Plain(why))
 }
 
 // codesMade returns a text with the number of codes in the output.
@@ -232,8 +272,16 @@ func newMailing(s *session) *mailing {
 	return m
 }
 
-func (m *mailing) begin() error {
-	return m.write("name", "contact", "link", "last_day", "old_key_ends")
+// begin writes the header. If a contact is known that is not ASCII, a byte-order mark comes first, without
+// which Excel and Word do not read UTF-8. Other files have none, because it disturbs scripts.
+func (m *mailing) begin(to []recipient) error {
+	first := "name"
+	if slices.ContainsFunc(to, func(r recipient) bool {
+		return r.key != nil && strings.ContainsFunc(r.key.Contact(), func(c rune) bool { return c > unicode.MaxASCII })
+	}) {
+		first = "\uFEFF" + first
+	}
+	return m.write(first, "contact", "link", "last_day", "old_key_ends")
 }
 
 func (m *mailing) add(c code) error {

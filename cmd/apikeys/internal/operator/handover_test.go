@@ -47,3 +47,23 @@ func TestNoNameIsNoMailing(t *testing.T) {
 		}
 	}
 }
+
+// TestTheMailingOfARole has a customer whose key ends before the link does, and one whose key is disabled.
+func TestTheMailingOfARole(t *testing.T) {
+	asked := vault(t, map[string]any{
+		"inventory": object{"keys": []object{
+			{"name": "acme", "state": "active", "current_version": 2, "expire_time": "2126-01-09T12:00:00Z", "custom_metadata": object{"contact": "Müller"}},
+			{"name": "off", "state": "disabled", "current_version": 2},
+		}},
+		"handover/acme": object{"code": "a-code", "expire_time": "2126-01-12T08:00:00Z", "key_state": "active", "overlap_ends": "2126-01-07T08:00:00Z"},
+		"handover/off":  object{"code": "b-code", "expire_time": "2126-01-12T08:00:00Z", "key_state": "disabled"},
+	})
+	exit, out, errs := typed("handover -role=partner", "")
+	if want := "\uFEFFname,contact,link,last_day,old_key_ends\nacme,Müller,a-code,2126-01-08,2126-01-07 08:00\n"; exit != exitOK || out != want ||
+		!strings.Contains(errs, "disabled or expired: 1 key") || asked.Load() != 2 {
+		t.Errorf("exit %d after %d requests, %q, want %q: %s", exit, asked.Load(), out, want, errs)
+	}
+	if _, out, errs := typed("handover acme off acme", ""); strings.Count(out, "a-code") != 1 || !strings.Contains(errs, "off is disabled") {
+		t.Errorf("%q: %s", out, errs)
+	}
+}
