@@ -151,10 +151,10 @@ func (b *Backend) create(ctx context.Context, c *call, spec lifecycle.Spec, caus
 }
 
 // mayHaveID reports whether an imported token may contain the id of a key, as those of another
-// mount do.
+// mount do. Verifiers also refuse such a token if its checksum is wrong.
 func mayHaveID(i lifecycle.Import) bool {
 	_, err := token.Parse(i.Token)
-	return i.Token == "" || err == nil
+	return i.Token == "" || err == nil || token.Mistyped(i.Token)
 }
 
 // sameImport refuses a request that imports other tokens than k was made with.

@@ -69,6 +69,7 @@ func TestOnlyImportsWaitThatVerifiersMayRefuse(t *testing.T) {
 		"a token of another system":  {object{"import_key": primary}, 0},
 		"two of them":                {object{"import_key": primary, "import_previous": []any{secondary}}, 0},
 		"one of another mount":       {object{"import_key": foreign}, store.MarksLife},
+		"one with a wrong checksum":  {object{"import_key": foreign + "x"}, store.MarksLife},
 		"one beside another":         {object{"import_key": primary, "import_previous": []any{foreign}}, store.MarksLife},
 		"one of which it is unknown": {object{"import_sha256": token.Sum(foreign).Hex()}, store.MarksLife},
 	} {

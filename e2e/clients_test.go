@@ -148,7 +148,7 @@ func TestADeadSecretIDLocksNobodyOut(t *testing.T) {
 			}
 			for range 8 {
 				said := ask()
-				if !strings.Contains(said, "login refused: ") || !strings.HasSuffix(said, "; not tried again until "+file+" has changed") {
+				if !strings.Contains(said, "login refused: ") || !strings.HasSuffix(said, "; not tried again until "+file+" has changed, or for 15 minutes") {
 					t.Fatalf("the client says %q", said)
 				}
 				time.Sleep(time.Second) // the client looks no more often

@@ -25,30 +25,45 @@ type Parsed struct {
 // because a key outlives the format of its role. It allocates nothing, and a string
 // that is too long costs one comparison.
 func Parse(s string) (Parsed, error) {
+	if p, ok := split(s); ok && hasChecksum(s) {
+		return p, nil
+	}
+	return Parsed{}, ErrMalformed
+}
+
+// Mistyped reports whether s has the form of a token, but a checksum that does not match.
+func Mistyped(s string) bool {
+	_, ok := split(s)
+	return ok && !hasChecksum(s)
+}
+
+// split returns the public parts of s, if it has the form of a token with any checksum.
+func split(s string) (Parsed, bool) {
 	if len(s) > maxLength {
-		return Parsed{}, ErrMalformed
+		return Parsed{}, false
 	}
 	j := strings.LastIndexByte(s, '_')
 	if j < 0 {
-		return Parsed{}, ErrMalformed
+		return Parsed{}, false
 	}
 	i := strings.LastIndexByte(s[:j], '_')
 	if i < 0 {
-		return Parsed{}, ErrMalformed
+		return Parsed{}, false
 	}
 	prefix, keyID, tail := s[:i], s[i+1:j], s[j+1:]
 	if len(tail) < MinSecretLength+ChecksumLength ||
 		len(tail) > MaxSecretLength+ChecksumLength ||
 		!validPrefix(prefix) || !ValidID(keyID) || !isBase62(tail) {
-		return Parsed{}, ErrMalformed
+		return Parsed{}, false
 	}
-	body, given := s[:len(s)-ChecksumLength], s[len(s)-ChecksumLength:]
+	return Parsed{Prefix: prefix, KeyID: keyID}, true
+}
+
+func hasChecksum(s string) bool {
 	// The comparison need not take constant time: the checksum is no secret, and
 	// nothing is looked up before it matches.
-	if want := checksum(body); string(want[:]) != given {
-		return Parsed{}, ErrMalformed
-	}
-	return Parsed{Prefix: prefix, KeyID: keyID}, nil
+	want := checksum(s[:len(s)-ChecksumLength])
+	return string(want[:]) == s[len(s)-ChecksumLength:]
 }
 
 // Checksum returns the six characters that follow body in a token, where body

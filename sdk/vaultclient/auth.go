@@ -145,9 +145,8 @@ func (f TokenFile) login(context.Context, *Client) (*api.Secret, error) {
 
 // AppRole logs in with a role id and a secret id. Set one of RoleID and RoleIDFile, and
 // one of SecretID, SecretIDFile and SecretIDEnv. Files and the environment are read
-// again at each login. If Vault refuses a login, it is not tried again until the file with the
-// secret id has changed; without a file, for 15 minutes. Otherwise Vault would lock out every
-// client that has this role.
+// again at each login. If Vault refuses a login, it is tried again only when they have changed,
+// or after 15 minutes. Otherwise Vault would lock out every client that has this role.
 type AppRole struct {
 	Mount        string // of the auth method; approle if it is empty
 	RoleID       string
@@ -155,8 +154,8 @@ type AppRole struct {
 	SecretID     string
 	SecretIDFile string
 	SecretIDEnv  string // name of an environment variable
-	// Wrapped means that the secret id is a wrapping token. It works only once, so a
-	// new one must be there for each login.
+	// Wrapped means that the secret id is a wrapping token. It works only once, so the client
+	// keeps the secret id in memory until it is given a new one. A restart needs a new one.
 	Wrapped bool
 }
 
@@ -195,25 +194,35 @@ func (a AppRole) login(ctx context.Context, c *Client) (*api.Secret, error) {
 			return nil, err
 		}
 	}
-	secret := &approle.SecretID{FromString: a.SecretID, FromEnv: a.SecretIDEnv}
-	if a.SecretIDFile != "" {
-		var err error
-		if secret.FromString, err = readCredential(a.SecretIDFile); err != nil {
-			return nil, err
-		}
+	secretID, err := a.secretID()
+	if a.Wrapped {
+		secretID, err = c.unwrap(ctx, secretID, err)
+	}
+	if err != nil {
+		return nil, err
 	}
 	var options []approle.LoginOption
 	if a.Mount != "" {
 		options = append(options, approle.WithMountPath(strings.Trim(a.Mount, "/")))
 	}
-	if a.Wrapped {
-		options = append(options, approle.WithWrappingToken())
-	}
-	method, err := approle.NewAppRoleAuth(role, secret, options...)
+	method, err := approle.NewAppRoleAuth(role, &approle.SecretID{FromString: secretID}, options...)
 	if err != nil {
 		return nil, errors.New("the role id or the secret id is empty")
 	}
 	return method.Login(ctx, c.login)
+}
+
+// secretID returns the secret id, or its wrapping token, as it is now.
+func (a AppRole) secretID() (string, error) {
+	switch {
+	case a.SecretIDFile != "":
+		return readCredential(a.SecretIDFile)
+	case a.SecretIDEnv == "":
+		return a.SecretID, nil
+	case os.Getenv(a.SecretIDEnv) == "":
+		return "", fmt.Errorf("the environment variable %q is empty", a.SecretIDEnv)
+	}
+	return os.Getenv(a.SecretIDEnv), nil
 }
 
 // Kubernetes logs in with the JWT of a service account.

@@ -81,6 +81,9 @@ type Client struct {
 	unset   bool
 	proxy   string
 	session session
+	// unwrapped is the secret id of an AppRole that came wrapped, and spent the last wrapping token that
+	// was used. Only Run touches them.
+	unwrapped, spent string
 }
 
 // New returns a client. It does no I/O; Run does the first login.

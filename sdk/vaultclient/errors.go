@@ -146,6 +146,7 @@ var harmless = slices.Concat(tooComplex, []string{
 	"invalid role or secret ID",
 	"invalid role ID",
 	"invalid secret id",
+	"wrapping token is not valid or does not exist",
 	"internal error",
 	"local node not active but active cluster node not found",
 	"rate limit quota exceeded",

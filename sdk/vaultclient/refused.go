@@ -7,16 +7,15 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"os"
 	"regexp"
 	"time"
 
 	"github.com/hashicorp/vault/api"
 )
 
-// refusedPause is how long a client waits before it repeats a login that was refused, if the secret
-// id is not in a file. After five refused logins with a role id, Vault locks out every client that
-// has this role, for 15 minutes by default.
+// refusedPause is how long a client waits before it repeats a login that was refused. The secret id
+// can become valid again, as when the restore of a snapshot is undone. After five refused logins with a
+// role id, Vault locks out every client that has this role, unless 15 minutes lie between two of them.
 const refusedPause = 15 * time.Minute
 
 // isRefused reports whether Vault has refused the credentials of a login. Servers that are not Vault
@@ -28,34 +27,25 @@ func isRefused(err error) bool {
 
 // credentials returns what the next login would send. What cannot be read is left out.
 func (a AppRole) credentials() string {
-	role, secret := a.RoleID, a.SecretID
+	role := a.RoleID
 	if a.RoleIDFile != "" {
 		role, _ = readCredential(a.RoleIDFile)
 	}
-	if a.SecretIDFile != "" {
-		secret, _ = readCredential(a.SecretIDFile)
-	}
-	if a.SecretIDEnv != "" {
-		secret = os.Getenv(a.SecretIDEnv)
-	}
+	secret, _ := a.secretID()
 	return role + "\n" + secret
 }
 
 // awaitOthers waits until there are other credentials than those that Vault has refused, or until
-// refusedPause is over if the secret id is not in a file.
+// refusedPause is over.
 func (a AppRole) awaitOthers(ctx context.Context, refused string) {
 	ticker := time.NewTicker(pollTokenFile)
 	defer ticker.Stop()
-	var over <-chan time.Time
-	if a.SecretIDFile == "" {
-		timer := time.NewTimer(refusedPause)
-		defer timer.Stop()
-		over = timer.C
-	}
+	over := time.NewTimer(refusedPause)
+	defer over.Stop()
 	for a.credentials() == refused {
 		select {
 		case <-ticker.C:
-		case <-over:
+		case <-over.C:
 			return
 		case <-ctx.Done():
 			return

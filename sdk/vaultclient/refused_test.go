@@ -17,8 +17,8 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 )
 
-// TestARefusedLoginIsNotRepeated checks that a dead secret id is sent once, and not again before its
-// file has changed. Vault would lock out everybody who has the same role.
+// TestARefusedLoginIsNotRepeated checks that a dead secret id is sent only every 15 minutes, and a new
+// one at once. Vault would lock out everybody who has the same role.
 func TestARefusedLoginIsNotRepeated(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		v := newFakeVault(t)
@@ -31,13 +31,13 @@ func TestARefusedLoginIsNotRepeated(t *testing.T) {
 		v.revokeAll()
 		for range 10 {
 			_ = read(t, c)
-			time.Sleep(time.Hour)
+			time.Sleep(5 * time.Minute)
 		}
 		synctest.Wait()
-		if v.refused != 1 {
-			t.Errorf("a secret id that is refused is sent %d times in 10 hours", v.refused)
+		if v.refused != 4 {
+			t.Errorf("a secret id that is refused is sent %d times in 50 minutes", v.refused)
 		}
-		if want := "login refused: invalid role or secret ID; not tried again until " + file + " has changed"; !strings.Contains(logged.String(), want) {
+		if want := "login refused: invalid role or secret ID; not tried again until " + file + " has changed, or for 15 minutes"; !strings.Contains(logged.String(), want) {
 			t.Errorf("the log does not say %q:\n%s", want, logged)
 		}
 		write(t, file, "s3cret")

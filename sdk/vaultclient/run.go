@@ -18,7 +18,7 @@ const (
 	firstPause   = 500 * time.Millisecond
 	longestPause = 20 * time.Second
 	// settled is how long a token must have lasted for the next login to follow without
-	// a pause.
+	// a pause. For tokens of less than four minutes, it is a quarter of their TTL.
 	settled = time.Minute
 	// pollTokenFile is how often a token file is read. This costs little, and
 	// notifications of the operating system are not reliable: they do not come for a
@@ -58,7 +58,7 @@ func (c *Client) Run(ctx context.Context) error {
 			failing = true
 			again := "for 15 minutes"
 			if role.SecretIDFile != "" {
-				again = "until " + role.SecretIDFile + " has changed"
+				again = "until " + role.SecretIDFile + " has changed, or " + again
 			}
 			c.loginFailed(err, again)
 			role.awaitOthers(ctx, tried)
@@ -73,10 +73,16 @@ func (c *Client) Run(ctx context.Context) error {
 			failing = false
 			began := time.Now()
 			c.hold(ctx, secret.Auth)
-			if time.Since(began) >= settled {
-				pauses.Reset()
-				continue
+			enough := settled
+			if ttl := time.Duration(secret.Auth.LeaseDuration) * time.Second; ttl > 0 {
+				enough = min(settled, ttl/4)
 			}
+			if early := enough - time.Since(began); early > 0 {
+				sleep(ctx, min(early, pauses.NextBackOff()))
+			} else {
+				pauses.Reset()
+			}
+			continue
 		}
 		sleep(ctx, pauses.NextBackOff())
 	}

@@ -43,7 +43,8 @@ type SyncRequest struct {
 	// Stopped means that this is the last request: the verifier accepts nothing any more, and
 	// has reported all uses.
 	Stopped bool
-	// Replaces is the Boot of before, if Boot is new because uses were lost.
+	// Replaces is the Boot of before, if Boot is new because uses were lost, or that of the
+	// process whose cache file this one has taken over.
 	Replaces string
 	// Unknown is how many requests were refused since the start because nobody has their key.
 	// Accepted is how many were accepted, and is sent only together with Unknown.

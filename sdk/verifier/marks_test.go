@@ -66,6 +66,36 @@ func TestMarksHoldForThreeSeconds(t *testing.T) {
 	})
 }
 
+func TestAMistypedKeyIsRefusedWithoutVaultUnlessThereAreImports(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		e := marked()
+		v := start(t, e)
+		_, apiKey := e.key(t)
+		mistyped := apiKey + "x"
+		synctest.Wait()
+		e.set(func() { e.hang = true })
+		for _, silent := range []time.Duration{0, 9 * time.Minute} {
+			time.Sleep(silent)
+			began := time.Now()
+			v.refuses(record.CodeMalformed, mistyped)
+			v.refuses(record.CodeMalformed, `"`+mistyped+`"`)
+			if waited := time.Since(began); waited > 0 {
+				t.Errorf("after %s of silence, it waited for %s", silent, waited)
+			}
+		}
+		v.unavailable("sk_live_of-another-system")
+		time.Sleep(time.Minute)
+		v.unavailable(mistyped)
+
+		e.set(func() { e.hang = false })
+		e.imported(t, mistyped)
+		time.Sleep(3 * time.Second) // as the first import does
+		v.accepts(mistyped)
+		e.set(func() { e.hang = true })
+		v.unavailable(apiKey + "y")
+	})
+}
+
 func TestNothingIsRefusedByMarksOnceThereAreImports(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := marked()

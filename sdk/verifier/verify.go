@@ -91,7 +91,7 @@ func (v *Verifier) verifyExactly(ctx context.Context, apiKey string, check Check
 	if parsed, err := token.Parse(apiKey); err == nil {
 		copy(p.id[:], parsed.KeyID)
 		p.unknown = record.CodeNotFound
-	} else if token.ImportableForm(apiKey) != nil {
+	} else if token.ImportableForm(apiKey) != nil || v.isMistyped(apiKey, arrived) {
 		return v.refuse(record.CodeMalformed), nil
 	}
 	p.digest = token.Sum(apiKey)
@@ -321,6 +321,13 @@ func (v *Verifier) isNegative(p *presented, now mono) bool {
 func (v *Verifier) isMadeUp(id keyID, now mono) bool {
 	f := v.feed.Load()
 	return id != (keyID{}) && len(f.marks) > 0 && now < f.marked && !f.marks.On(id.String())
+}
+
+// isMistyped reports whether apiKey has a wrong checksum, and the mount has no imported token that could
+// look like that: only then does the feed send marks. Its last answer counts for MaxStale.
+func (v *Verifier) isMistyped(apiKey string, now mono) bool {
+	f := v.feed.Load()
+	return len(f.marks) > 0 && now < f.good && token.Mistyped(token.Unwrap(apiKey))
 }
 
 func (v *Verifier) refuse(code record.Code) Result {

@@ -374,10 +374,13 @@ class Vault(Folder):
         self.path.write_text("dead")
         with mock.patch.object(Client, "_send", send):
             origin = vault("acme", login=approle("role", secret_id_file=self.path), address=self.address)
-            refused(origin, f"not tried again until {self.path} has changed")
+            waits = f"not tried again until {self.path} has changed, or for 15 minutes"
+            refused(origin, waits)
             self.path.write_text("another dead one")
-            refused(origin, f"not tried again until {self.path} has changed")
-            self.assertEqual(logins, ["dead", "another dead one"])
+            refused(origin, waits)
+            with mock.patch("vault_apikeys._vault.time.monotonic", return_value=time.monotonic() + 901):
+                refused(origin, waits)
+            self.assertEqual(logins, ["dead", "another dead one", "another dead one"])
             self.path.write_text("alive")
             self.assertEqual(origin.fetch(None).key.reveal(), "K1")
 

@@ -47,7 +47,7 @@ export function vault(name: string, options: VaultOptions & { login?: Login } = 
       const after = seconds(creds.ttl, 1);
       // Not all clients look in the same second.
       const spread = Math.min(after / 10, seconds(creds.overlap_period, 0) / 10, 30) * Math.random();
-      return { key: keyOf(creds, client.mount), after: (after + spread) * 1000 };
+      return { key: keyOf(creds, client.mount), after: Math.min((after + spread) * 1000, client.idleLimit) };
     },
     async confirm(version, instance) {
       await client.call("POST", `confirm/${encodeURIComponent(name)}`, { version, instance });
@@ -142,6 +142,7 @@ export class Client {
   #dead: { sent: string; until: number; why: string } | undefined; // a login that was refused
   #token: string | undefined;
   #renewAt = 0;
+  #renewable = false; // whether a renewal has succeeded
   #holding: Promise<string> | undefined;
 
   constructor(options: VaultOptions, login?: Login, open = false) {
@@ -179,6 +180,12 @@ export class Client {
       if (fresh === held) throw error;
       return data(await this.#send(method, full, body, fresh));
     }
+  }
+
+  /** The milliseconds after which the next call has to renew a token that no login can replace. */
+  get idleLimit(): number {
+    if (this.#token !== undefined || !this.#renewable) return Number.POSITIVE_INFINITY;
+    return Math.max(this.#renewAt - performance.now(), 1000);
   }
 
   /** Returns a living token, renewed in time: another than the refused one, unless that lives. */
@@ -224,8 +231,8 @@ export class Client {
       if (!(error instanceof VaultError && [400, 403].includes(error.status) && error.reason)) throw error;
       let why = `login refused: ${error.reason}`;
       if (error.status === 400) {
-        why += `; not tried again ${login.file ? `until ${shownFile(login.file)} has changed` : "for 15 minutes"}`;
-        this.#dead = { sent, until: login.file ? Number.POSITIVE_INFINITY : now + refusedFor, why };
+        why += `; not tried again ${login.file ? `until ${shownFile(login.file)} has changed, or ` : ""}for 15 minutes`;
+        this.#dead = { sent, until: performance.now() + refusedFor, why };
       } else if ("secret_id" in body) why += "; 403 may be Vault's user lockout: see sys/locked-users";
       throw new VaultError(why, error.status);
     }
@@ -249,6 +256,7 @@ export class Client {
   async #renew(held: string): Promise<boolean> {
     try {
       this.#plan(((await this.#send("POST", "auth/token/renew-self", {}, held)).auth ?? {}) as Answer);
+      this.#renewable = true;
       return true;
     } catch (error) {
       const later = error instanceof VaultError && error.unavailable;

@@ -162,18 +162,21 @@ test("a login that Vault refuses is not repeated until its secret has changed", 
 
   const origin = using({ file });
   await writeFile(file, "dead");
-  await refused(origin, `not tried again until ${file} has changed`);
+  const waits = `not tried again until ${file} has changed, or for 15 minutes`;
+  await refused(origin, waits);
   await writeFile(file, "also dead");
-  await refused(origin, `not tried again until ${file} has changed`);
+  await refused(origin, waits);
+  let now = performance.now() + 901_000;
+  t.mock.method(performance, "now", () => now);
+  await refused(origin, waits);
   await writeFile(file, "alive");
   assert.equal((await origin.fetch()).key.reveal(), "K1-secret");
   const given = using("dead");
   await refused(given, "not tried again for 15 minutes");
-  assert.deepEqual(logins, ["dead", "also dead", "alive", "dead"]);
-  const now = performance.now();
-  t.mock.method(performance, "now", () => now + 901_000);
+  assert.deepEqual(logins, ["dead", "also dead", "also dead", "alive", "dead"]);
+  now += 901_000;
   await refused(given, "not tried again for 15 minutes");
-  assert.equal(logins.length, 5);
+  assert.equal(logins.length, 6);
   status = 403;
   await refused(using("dead"), "403 may be Vault's user lockout: see sys/locked-users");
   status = 400;

@@ -157,6 +157,7 @@ class Client:
         self._lock = threading.Lock()
         self._token: Optional[Hidden] = None
         self._renew_at: float = 0
+        self._renewable = False  # whether a renewal has succeeded
         self._dead: Optional[tuple[dict[str, Hidden], float, str]] = None  # a login that was refused, and until when
 
     def reset(self) -> None:
@@ -179,6 +180,12 @@ class Client:
                 raise
             answer = self._send(method, path, body, fresh)
         return answer.get("data") or {}
+
+    def idle_limit(self) -> float:
+        """Return the seconds after which the next call has to renew a token that no login can replace."""
+        if self._token is not None or not self._renewable:
+            return float("inf")
+        return max(self._renew_at - time.monotonic(), 1)
 
     def _hold(self, refused: Optional[Hidden]) -> Hidden:
         """Return a living token, renewed in time: another than the refused one, unless that lives."""
@@ -215,9 +222,9 @@ class Client:
                 raise
             why = f"login refused: {error.reason}"
             if error.status == 400:
-                wait = f"until {shown_file(login.file)} has changed" if login.file else "for 15 minutes"
-                why += f"; not tried again {wait}"
-                self._dead = body, float("inf") if login.file else now + REFUSED, why
+                changed = f"until {shown_file(login.file)} has changed, or " if login.file else ""
+                why += f"; not tried again {changed}for 15 minutes"
+                self._dead = body, time.monotonic() + REFUSED, why
             elif "secret_id" in body:
                 why += "; 403 may be Vault's user lockout: see sys/locked-users"
             raise VaultError(why, error.status) from None
@@ -245,6 +252,7 @@ class Client:
         except VaultError as error:
             self._renew_at = now + (60 if error.unavailable else 3600)
             return error.unavailable
+        self._renewable = True
         self._renew_at = now + max(1, (auth.get("lease_duration") or LONGEST) / 2)
         return True
 
@@ -327,7 +335,7 @@ class _Vault:
             raise NoKeyError(f"{self!r} was answered without an API key") from None
         # Not all clients look in the same second.
         spread = min(after / 10, overlap / 10, 30) * random.random()  # noqa: S311 - guards nothing
-        return Fetched(key, after + spread)
+        return Fetched(key, min(after + spread, self._client.idle_limit()))
 
     def confirm(self, version: int, instance: str) -> None:
         self._client.call("POST", f"confirm/{self._name}", {"version": version, "instance": instance})
