@@ -99,14 +99,14 @@ func TestInventoryTellsWhatEachKeyTells(t *testing.T) {
 			t.Errorf("%s: accepted versions %v, want %v", name, row["accepted_versions"], accepted)
 		}
 		for _, field := range []string{
-			fieldKeyID, fieldRole, fieldEnabled, "imported", "created_time", fieldCreatedBy, fieldExpireTime, "current_version", fieldLastRotation, fieldNextRotation, fieldScopes, fieldMetadata,
+			fieldKeyID, fieldRole, fieldState, fieldEnabled, "imported", "created_time", fieldCreatedBy, fieldExpireTime, "current_version", fieldLastRotation, fieldNextRotation, fieldScopes, fieldMetadata,
 		} {
 			if !same(row[field], key[field]) {
 				t.Errorf("%s: %s is %v in the inventory and %v at the key", name, field, row[field], key[field])
 			}
 		}
 		for field := range row {
-			if key[field] == nil && field != fieldState && field != "accepted_versions" && field != "collected" && field != "current_imported" {
+			if key[field] == nil && field != "planned" && field != "accepted_versions" && field != "collected" && field != "current_imported" {
 				t.Errorf("%s: the inventory has a field %s", name, field)
 			}
 		}

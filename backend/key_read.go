@@ -45,6 +45,7 @@ func keySummary(k *keyring.Key, r *role.Role, now time.Time) response.Key {
 		Name: k.Name, KeyID: k.ID, Role: k.Role, Enabled: !k.Disabled, Imported: k.Imported, Scopes: scopesOf(k, r), Metadata: k.CustomMetadata,
 		Created: k.MadeTime(), Expires: k.ExpireTime, Rotates: r.PlannedRotation(k, now),
 	}
+	key.State = keyState(k, r, now)
 	key.CreatedBy, _ = k.Creator()
 	if active, ok := k.Active(); ok && active.AcceptedAt(now) {
 		key.Current, key.Rotated = active.Number, active.ActivatedTime

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/incident"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/redact"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/refusals"
@@ -108,6 +109,11 @@ func (b *Backend) identify(ctx context.Context, c *call) (*logical.Response, err
 	}
 	if active, ok := k.Active(); ok && !collected(&active) {
 		id.ClaimWebhook = c.hooks.Undelivered(k.ID)
+	}
+	for _, number := range k.Accepted(now) {
+		if mark, named := s.Suspects[number]; named {
+			id.LeakedVersion, id.LeakIncident = number, incident.IDOf(mark)
+		}
 	}
 	data := response.Data(id)
 	maps.Copy(data, verified.data())

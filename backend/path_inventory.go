@@ -42,7 +42,7 @@ func (b *Backend) pathInventory() []*framework.Path {
 		DisplayAttrs: display("inventory"),
 		Fields: fields{
 			fieldRole:  inQuery(textField("Return only keys of this role. By default all.")),
-			fieldUse:   inQuery(boolField("Add last_used_time and health to each key, which takes longer.")),
+			fieldUse:   inQuery(boolField("Add last_used_time, health and the facts for an audit to each key, which takes longer.")),
 			fieldAfter: inQuery(textField("The value of next in the previous response. Absent for the first page.")),
 			fieldLimit: inQuery(byDefault(intField("Maximum number of keys in the response, from 1 to 1000."), maxItems)),
 		},
@@ -179,7 +179,7 @@ func (inv *inventory) readInPassing(ctx context.Context, ids []string) ([]member
 	members := make([]member, 0, len(ids))
 	for some := range slices.Chunk(ids, pauseAfter) {
 		inv.throttle.wait(ctx)
-		read, err := inv.readMembers(ctx, some, inv.store.KeyInPassing)
+		read, err := inv.readMembers(ctx, some, inv.store.Summary)
 		if err != nil {
 			return nil, err
 		}
@@ -212,7 +212,11 @@ func (inv *inventory) add(ctx context.Context, roleName, id string, m member) er
 	for name, value := range m.key.CustomMetadata {
 		inv.bytes += len(name) + len(value)
 	}
-	inv.rows = append(inv.rows, inventoryRow{inv.row(m.key, r), m.key})
+	row := inv.row(m.key, r)
+	if inv.bytes += changeBytes * len(row.Planned); inv.flag(fieldUse) {
+		inv.bytes += addAuditFacts(&row, m.key, r)
+	}
+	inv.rows = append(inv.rows, inventoryRow{row, m.key})
 	return nil
 }
 
@@ -223,15 +227,18 @@ func (inv *inventory) addDamaged(roleName, id, name string) {
 	inv.rows = append(inv.rows, inventoryRow{Key: response.Key{Name: name, KeyID: id, Role: roleName}})
 }
 
-// rowBytes is about how many bytes a row takes beside its texts.
-const rowBytes = 500
+// rowBytes is about how many bytes a row takes beside its texts, and changeBytes each of its planned changes.
+const rowBytes, changeBytes = 500, 64
 
 func (inv *inventory) row(k *keyring.Key, r *role.Role) response.Key {
 	now := k.Now(inv.now)
 	row := keySummary(k, r, now)
-	row.State, row.Accepted = keyState(k, r, now), append([]int{}, k.Accepted(now)...)
+	row.Accepted, row.Planned = append([]int{}, k.Accepted(now)...), plannedChanges(k, now)
 	if current, ok := k.Version(row.Current); ok {
 		row.Collected = collected(&current)
+		if current.CreatedTime.Before(current.ActivatedTime) {
+			row.CurrentCreated = current.CreatedTime
+		}
 		if k.Imported {
 			row.CurrentImported = &current.Imported
 		}

@@ -56,7 +56,7 @@ type openRollovers struct{ *engine }
 func (o openRollovers) IDs(ctx context.Context) ([]string, error) { return o.store.Rollovers(ctx) }
 
 func (o openRollovers) Judge(ctx context.Context, id string) (metrics.Rollover, error) {
-	k, err := o.store.Key(ctx, id)
+	k, err := o.store.Summary(ctx, id)
 	if err != nil {
 		return metrics.Rollover{}, err
 	}
@@ -68,13 +68,7 @@ func (o openRollovers) Judge(ctx context.Context, id string) (metrics.Rollover, 
 	if err != nil || len(all) == 0 {
 		return metrics.Rollover{Over: true}, err
 	}
-	r := metrics.Rollover{Health: all[0].Report.Status}
-	for _, v := range k.Versions {
-		if ends := v.AcceptedUntil; ends.After(now) && (r.Ends.IsZero() || ends.Before(r.Ends)) {
-			r.Ends = ends
-		}
-	}
-	return r, nil
+	return metrics.Rollover{Health: all[0].Report.Status, Ends: k.NextEnd(now)}, nil
 }
 
 // incidentCounts returns how many incidents that are not closed are in each state.

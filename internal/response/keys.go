@@ -12,7 +12,7 @@ type Key struct {
 	Name      string    `json:"name" sent:"always" help:"Name of the key."`
 	KeyID     string    `json:"key_id" sent:"always" help:"Id of the key. It is not secret, and never changes."`
 	Role      string    `json:"role" sent:"always" help:"Role of the key."`
-	State     string    `json:"state"`
+	State     string    `json:"state" help:"disabled (also by its role) or expired, or else the state of the version that is active, or was last."`
 	Enabled   bool      `json:"enabled" sent:"always" help:"Whether the key itself is enabled. If its role is disabled, the response has a warning."`
 	Imported  bool      `json:"imported" sent:"always" help:"Whether the first version was imported from another system."`
 	Created   time.Time `json:"created_time,omitzero" sent:"always" help:"When the key was created, here or in the other system."`

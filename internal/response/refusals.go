@@ -101,6 +101,9 @@ type Identity struct {
 	// Since is zero if the engine is too old to say.
 	Since        time.Time `json:"known_since,omitzero" help:"Start of the plugin. Earlier refusals may be missing."`
 	ClaimWebhook string    `json:"claim_webhook,omitempty" help:"Name of a failing or disabled webhook that has not delivered the claim code for the new version."`
+
+	LeakedVersion int    `json:"leaked_version,omitempty" help:"Newest version that an open incident names and has not ended, for example because it is undecided."`
+	LeakIncident  string `json:"leak_incident,omitempty" help:"Id of that incident."`
 	// Remedy and Decision are about a request with this key, if Code refuses it.
 	Remedy
 	Decision

@@ -37,7 +37,18 @@ func (a *Advisor) Identified(ctx context.Context, id *engine.Identity) ([]Advice
 			all = append(all, later)
 		}
 	}
-	return all, nil
+	return a.WithLeak(id, all), nil
+}
+
+// WithLeak puts before all that the key has leaked, if its incident has not ended it yet.
+func (a *Advisor) WithLeak(id *engine.Identity, all []Advice) []Advice {
+	if id.LeakIncident == "" {
+		return all
+	}
+	return append([]Advice{{
+		Text:    fmt.Sprintf("Version %d of %s has leaked, and incident %s has not ended it yet.", id.LeakedVersion, id.Name, id.LeakIncident),
+		Command: a.Commands.Apikeys("incident", "show", id.LeakIncident),
+	}}, all...)
 }
 
 // DeletedDays is how many days back a deleted key is found by its name. A name is often only mistyped, and the

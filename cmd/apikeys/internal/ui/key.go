@@ -109,9 +109,12 @@ func (s *server) key(ctx context.Context, q *question) (any, error) {
 	}
 	if p.NoWhy == "" {
 		look := &advice.Advisor{Engine: q.engine, Commands: s.commands, Now: s.now}
-		p.Why = look.Explain(ctx, id, k, rollover)
+		p.Why = look.WithLeak(id, look.Explain(ctx, id, k, rollover))
 		if id.Help != "" && id.Help != engine.NoHelp {
 			p.Health = "Refused" // whatever its rollover does
+		}
+		if id.LeakIncident != "" {
+			p.Health = "Leaked"
 		}
 	}
 	p.lanes = s.drawLanes(k.Versions, use)
