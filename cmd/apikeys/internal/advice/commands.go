@@ -14,6 +14,8 @@ import (
 type Commands struct {
 	// Mount is the path at which the engine is mounted.
 	Mount string
+	// AlwaysMount is set if the default of -mount may be another one than usual.
+	AlwaysMount bool
 	// Address and Namespace are the flags of this command, if it has any. Settings from the
 	// environment are left out, because a pasted command finds them there too.
 	Address, Namespace string
@@ -42,7 +44,7 @@ func (c Commands) List(folder string) string {
 // Apikeys returns a command of this program.
 func (c Commands) Apikeys(args ...string) string {
 	all := append(append([]string{"apikeys"}, args...), c.server()...)
-	if c.Mount != vaultclient.DefaultMount {
+	if c.Mount != vaultclient.DefaultMount || c.AlwaysMount {
 		all = append(all, "-mount="+c.Mount)
 	}
 	return join(all)

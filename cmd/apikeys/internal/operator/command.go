@@ -9,6 +9,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -182,6 +183,9 @@ func (c *Command) flags() *flag.FlagSet {
 	return flags
 }
 
+// mountVariable is the environment variable with the default of -mount.
+const mountVariable = "APIKEYS_MOUNT"
+
 // common defines the flags that say which mount of which Vault to use, and how to print the output. A
 // local command has none of them.
 func (c *Command) common(flags *flag.FlagSet) (config *vaultclient.Config, format *string) {
@@ -198,7 +202,8 @@ func (c *Command) common(flags *flag.FlagSet) (config *vaultclient.Config, forma
 		"Token and certificates are those of Vault's own command line: VAULT_TOKEN or your login, VAULT_CACERT and so on. "+
 		"Without -address and VAULT_ADDR, OpenBao's variables, BAO_*, also apply.")
 	flags.StringVar(format, "format", "", help)
-	flags.StringVar(&config.Mount, "mount", vaultclient.DefaultMount, "Path of the engine. The default is apikeys.")
+	flags.StringVar(&config.Mount, "mount", cmp.Or(os.Getenv(mountVariable), vaultclient.DefaultMount),
+		"Path of the engine. The default is apikeys. It can also be set by "+mountVariable+".")
 	flags.StringVar(&config.Namespace, "namespace", "", "The namespace to use. It can also be set by VAULT_NAMESPACE.")
 	return config, format
 }
@@ -234,7 +239,7 @@ func (c *Command) Run(args []string) int {
 	case err != nil:
 		return c.end(out, &usageError{err.Error()}, nil)
 	}
-	commands := advice.Commands{Mount: client.Mount(), Address: config.Address, Namespace: config.Namespace}
+	commands := advice.Commands{Mount: client.Mount(), Address: config.Address, Namespace: config.Namespace, AlwaysMount: os.Getenv(mountVariable) != ""}
 	if !c.reads {
 		signal.Ignore(syscall.SIGPIPE) // finish the change even if nobody reads the output any more
 	}
@@ -250,6 +255,7 @@ func (c *Command) Run(args []string) int {
 	return c.end(out, err, &circumstances{
 		flags: flags, server: client.Address(), addressFrom: where, tokenFrom: config.TokenVariable(),
 		mount: client.Mount(), commands: commands, interrupted: ctx.Err() != nil,
+		mayLookUp:   func() bool { _, err := client.LookUpSelf(ctx); return !engine.IsForbidden(err) },
 		otherMounts: func() []string { return otherMounts(ctx, *config, client.Mount()) },
 	})
 }

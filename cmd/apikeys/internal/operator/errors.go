@@ -28,6 +28,8 @@ type circumstances struct {
 	tokenFrom string
 	// otherMounts returns the engines to which the token has access instead of mount.
 	otherMounts func() []string
+	// mayLookUp reports false if Vault refuses to tell the token about itself.
+	mayLookUp func() bool
 	// interrupted means that the person has pressed Ctrl-C.
 	interrupted bool
 }
@@ -105,13 +107,10 @@ func (c *Command) fault(err error, in *circumstances) []string {
 	case in.interrupted:
 		return with(reason)
 	case engine.IsEnded(err):
-		if in.tokenFrom != "" {
-			return []string{
-				"Vault does not know your token: it has ended, or was revoked",
-				"It is the one of " + in.tokenFrom + ". Set another one there; or unset it, and log in with `vault login`.",
-			}
-		}
-		return []string{"your login to Vault has ended", "Log in again with `vault login`, and run the command once more."}
+		return in.tokenEnded()
+	case engine.IsForbidden(err) && !in.mayLookUp(): // OpenBao says only "permission denied" about a token that has ended
+		return append(append(in.tokenEnded(), said(err)...),
+			"If it is still valid, its policy lacks `read` on auth/token/lookup-self, and this line:", "", "    "+engine.PolicyFor(in.mount, err))
 	case engine.IsForbidden(err):
 		if others := in.otherMounts(); len(others) > 0 {
 			return []string{
@@ -149,6 +148,17 @@ func (c *Command) fault(err error, in *circumstances) []string {
 			"If that server has TLS, its address begins with https://. Give it by -address, or set VAULT_ADDR to it.")
 	}
 	return []string{inFlags(reason, in.flags)}
+}
+
+// tokenEnded returns the lines for a token that has ended.
+func (in *circumstances) tokenEnded() []string {
+	if in.tokenFrom != "" {
+		return []string{
+			"Vault does not know your token: it has ended, or was revoked",
+			"It is the one of " + in.tokenFrom + ". Set another one there; or unset it, and log in with `vault login`.",
+		}
+	}
+	return []string{"your login to Vault has ended", "Log in again with `vault login`, and run the command once more."}
 }
 
 // inFlags replaces the names of fields in a text of the engine by those of flags, if the

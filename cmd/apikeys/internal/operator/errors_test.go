@@ -22,7 +22,8 @@ func refusing(t *testing.T, status int, text string) {
 		if isEngine(w, r) {
 			return
 		}
-		if status == http.StatusNotFound && strings.HasSuffix(r.URL.Path, "/refusals") { // it is an engine of today
+		valid := strings.HasSuffix(r.URL.Path, "/auth/token/lookup-self") && !strings.Contains(text, "invalid token")
+		if valid || status == http.StatusNotFound && strings.HasSuffix(r.URL.Path, "/refusals") { // it is an engine of today
 			_, _ = w.Write([]byte(`{"data":{}}`))
 			return
 		}
@@ -70,6 +71,32 @@ func TestAnErrorSaysWhatIsSoAndHowToGoOn(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestATokenThatHasEndedOnOpenBao uses a server that says "permission denied" and no more, to every request.
+func TestATokenThatHasEndedOnOpenBao(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, `{"errors":["permission denied"]}`, http.StatusForbidden)
+	}))
+	defer server.Close()
+	t.Setenv("VAULT_ADDR", server.URL)
+	t.Setenv("VAULT_TOKEN", "a-token")
+	if code, _, errs := typed("keys", ""); code != exitFailed || !strings.HasPrefix(errs, "Error: Vault does not know your token") {
+		t.Errorf("exit %d: %s", code, errs)
+	}
+}
+
+// TestTheMountMayComeFromTheEnvironment also checks that a proposed command keeps a mount that differs from it.
+func TestTheMountMayComeFromTheEnvironment(t *testing.T) {
+	t.Setenv("APIKEYS_MOUNT", "team/")
+	refusing(t, 404, "no handler for route")
+	if _, _, errs := typed("keys", ""); !strings.Contains(errs, "there is no API keys engine at team/ ") {
+		t.Error(errs)
+	}
+	refusing(t, 404, "")
+	if _, _, errs := typed("incident close nope -force -mount=apikeys", ""); !strings.Contains(errs, "apikeys incident show -mount=apikeys") {
+		t.Error(errs)
 	}
 }
 

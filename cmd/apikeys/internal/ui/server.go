@@ -231,6 +231,9 @@ func (s *server) answer(ctx context.Context, q *question) answer {
 	if err == nil {
 		q.engine = vault.engine
 		data, err = show(s, ctx, q)
+		if engine.IsForbidden(err) && *self == (vaultclient.Self{}) { // OpenBao says no more than that about a token that has ended
+			err = &endedError{err}
+		}
 	}
 	if err != nil {
 		return answer{[]part{{"problem", s.explain(err, q)}}, true}

@@ -221,6 +221,7 @@ func TestAProblemSaysHowToGoOn(t *testing.T) {
 		says       []string
 	}{
 		"the token has ended": {"overview", "", func(w *world) { w.ended = true }, true, []string{"Your token has ended", "vault login"}},
+		"ended on OpenBao":    {"rollovers", "", func(w *world) { w.answers["auth/token/lookup-self"], w.answers["list rollovers"] = 403, 403 }, true, []string{"Your token has ended"}},
 		"Vault is away":       {"key", "acme", func(w *world) { w.away = true }, true, []string{"Vault does not answer", "vault status", "Try again"}},
 		"no such key":         {"key", "nobody", nil, true, []string{"There is no key nobody"}},
 		"no such page":        {"settings", "", nil, true, []string{"There is no such page"}},
