@@ -17,7 +17,7 @@ import (
 )
 
 // policies are the files that the documentation shows, by actor.
-var policies = []string{"operator", "rotator", "viewer", "client", "api-server", "verifier", "leased-client", "metrics", "installer", "handover"}
+var policies = []string{"operator", "rotator", "viewer", "client", "api-server", "verifier", "leased-client", "metrics", "installer", "handover", "claim-webhooks"}
 
 func policy(t testing.TB, actor string) string {
 	t.Helper()
@@ -90,11 +90,12 @@ func everyRequest(leasedID, away string) []request {
 		{"LIST", "rollovers", nil, "rollovers/", []string{"operator", "rotator", "viewer"}},
 		{"GET", "rollovers/acme", nil, "rollovers/{name}", []string{"operator", "rotator", "viewer"}},
 		{"LIST", "webhooks", nil, "webhooks/", []string{"operator", "viewer"}},
-		{"POST", "webhooks/new", hook, "webhooks/{name}", []string{"operator"}},
-		{"PATCH", "webhooks/new", none, "webhooks/{name}", []string{"operator"}},
-		{"GET", "webhooks/new", nil, "webhooks/{name}", []string{"operator", "viewer"}},
+		{"POST", "webhooks/new", hook, "webhooks/{name}", []string{"operator", "claim-webhooks"}},
+		{"POST", "webhooks/new", map[string]any{"deliver": "claim", "allow_private": true}, "webhooks/{name}", []string{"claim-webhooks"}},
+		{"PATCH", "webhooks/new", none, "webhooks/{name}", []string{"operator", "claim-webhooks"}},
+		{"GET", "webhooks/new", nil, "webhooks/{name}", []string{"operator", "viewer", "claim-webhooks"}},
 		{"POST", "webhooks/new/test", none, "webhooks/{name}/test", []string{"operator"}},
-		{"DELETE", "webhooks/new", nil, "webhooks/{name}", []string{"operator"}},
+		{"DELETE", "webhooks/new", nil, "webhooks/{name}", []string{"operator", "claim-webhooks"}},
 		{"POST", "claim", map[string]any{"code": "nobody's"}, "claim", policies}, // a code needs no token
 		{"POST", "handover/acme", none, "handover/{name}", []string{"handover"}},
 		{"LIST", "incidents", nil, "incidents/", []string{"operator", "viewer"}},

@@ -1,4 +1,4 @@
-# Policy of an installer: registers the plugin, enables and upgrades the engine, and
+# Policy of an installer: registers the plugin, enables, upgrades and moves the engine, and
 # writes the other policies. For a mount at apikeys/; change the paths for another.
 #
 # It allows to run any plugin and to grant any permission: give it only to
@@ -16,6 +16,14 @@ path "sys/mounts/apikeys" {
 }
 path "sys/mounts/apikeys/tune" {
   capabilities = ["read", "update"]
+}
+# "vault secrets move", of this mount only.
+path "sys/remount" {
+  capabilities       = ["update", "sudo"]
+  allowed_parameters = { "from" = ["apikeys", "apikeys/"], "to" = [] }
+}
+path "sys/remount/status/*" {
+  capabilities = ["read"]
 }
 path "sys/policies/acl/apikeys-*" {
   capabilities = ["create", "read", "update", "delete"]

@@ -2,7 +2,8 @@
 # incidents. For a mount at apikeys/; change the paths for another.
 #
 # It cannot read a client's current key (static-creds) or verify keys. It sees the
-# keys that it creates and rotates.
+# keys that it creates and rotates. For what these lead to, see "Permissions" in
+# docs/explanation/security.md.
 
 path "apikeys/config" {
   capabilities = ["read", "update", "patch"]
@@ -95,13 +96,15 @@ path "apikeys/verifiers/*" {
   capabilities = ["read"]
 }
 
-# Webhooks. With allow_private, a webhook can send requests into Vault's own network
-# (SSRF): deny this parameter if you do not need it.
+# Webhooks. Those with deliver=claim deliver keys, and also need claim-webhooks.hcl. With
+# allow_private, a webhook can send requests into Vault's own network (SSRF): deny this
+# parameter if you do not need it.
 path "apikeys/webhooks" {
   capabilities = ["list"]
 }
 path "apikeys/webhooks/+" {
-  capabilities = ["create", "read", "update", "patch", "delete"]
+  capabilities       = ["create", "read", "update", "patch", "delete"]
+  allowed_parameters = { "deliver" = ["event"], "*" = [] }
 }
 path "apikeys/webhooks/+/test" {
   capabilities = ["update"]

@@ -1,8 +1,10 @@
 # Policy of a rotator, such as a CI/CD pipeline: rotates keys and monitors their
 # rollovers. For a mount at apikeys/; change the paths for another.
 #
-# It cannot create, change, revoke or delete keys or roles. It sees the keys that it
-# rotates, unless min_wrapping_ttl on apikeys/rotate/+ enforces response wrapping.
+# It cannot create, change or delete keys or roles. It sees the keys that it rotates, also
+# with response wrapping. It can end all older versions of a key, or of a whole role, at
+# once (overlap_period=0, retire with force), so that their clients are refused. To limit
+# both, see "Permissions" in docs/explanation/security.md.
 
 path "apikeys/rotate/+" {
   capabilities = ["update"]

@@ -25,6 +25,7 @@ type checkup struct {
 
 var checkups = [...]checkup{
 	{"storage", "", readOnly},
+	{"audit log", "", unhashedSecrets},
 	{"incidents", "no incident waits for a decision", undecided},
 	{"refused clients", "no client is refused", refusedClients},
 	{"rollovers", "no client is left behind", leftClients},
@@ -38,7 +39,7 @@ const (
 	// Checkups is the number of checks that Examine makes.
 	Checkups = len(checkups)
 	// urgentOnes is how many of them, from the first on, may find something urgent.
-	urgentOnes = 4
+	urgentOnes = 5
 )
 
 func readOnly(ctx context.Context, a *Advisor) ([]Finding, error) {

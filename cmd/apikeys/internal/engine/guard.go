@@ -63,6 +63,9 @@ func (g *guard) Write(ctx context.Context, path string, body, out any) error {
 	return err
 }
 
+// ReadTuning implements tuned, if the guarded API does.
+func (g *guard) ReadTuning(ctx context.Context, out any) error { return readTuning(ctx, g.api, out) }
+
 // or returns an error if the mount has another engine, and otherwise err.
 func (g *guard) or(ctx context.Context, err error) error {
 	if wrong := g.check(ctx); wrong != nil {
