@@ -189,6 +189,34 @@ func TestNobodyWaitsWhileTheMountsEntryIsWritten(t *testing.T) {
 	}
 }
 
+// TestNobodyWaitsWhileTheMountsEntryIsRead checks that, and that a read which was overtaken by the write of
+// another node is not kept.
+func TestNobodyWaitsWhileTheMountsEntryIsRead(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	reads := 0
+	w.faulty.Before(func(op storetest.Op) {
+		if op.Path != "mount/state" || op.Kind != storetest.Get {
+			return
+		}
+		if w.store.LendMarks() != nil { // as each poll does
+			t.Error("marks are lent while it is unknown whether there are imports")
+		}
+		if reads++; reads == 1 {
+			w.store.Invalidate("mount/state")
+		}
+	})
+	w.store.Invalidate("mount/state")
+	for range 3 {
+		if _, err := w.store.HasImports(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if reads != 2 {
+		t.Errorf("the entry was read %d times after two writes", reads)
+	}
+}
+
 // TestAChangeOfTheMountKeepsWhatAnotherNodeWrote checks that a node keeps the changes of
 // another one when it changes the mount's entry, as after a standby has become active.
 func TestAChangeOfTheMountKeepsWhatAnotherNodeWrote(t *testing.T) {

@@ -43,10 +43,12 @@ type mountState struct {
 	// character.
 	MarkedIDs bool `json:"ids_have_marks,omitempty"`
 
-	// extra has the stored fields that this code does not know.
+	// Extra has the stored fields that this code does not know.
 	Extra jsonkeep.Extra `json:"+,omitempty"`
 	// stale is set if another node has written the entry since it was read.
 	stale bool
+	// changes counts how often this node has learned of a write of the entry.
+	changes uint64
 }
 
 // mountKeyLength is the length in bytes of the mount's keys.
@@ -97,7 +99,7 @@ func (s *Store) HasImports(ctx context.Context) (bool, error) {
 }
 
 // freshMount returns the mount's own entry. It reads the entry again if another node has
-// written it.
+// written it, without holding mountMu, which commits, polls and loads of keys need.
 func (s *Store) freshMount(ctx context.Context) (mountState, error) {
 	s.mountMu.RLock()
 	m := s.mount
@@ -105,13 +107,16 @@ func (s *Store) freshMount(ctx context.Context) (mountState, error) {
 	if !m.stale {
 		return m, nil
 	}
+	fresh := mountState{}
+	if found, err := s.get(ctx, mountPath, &fresh); err != nil || !found {
+		return m, err
+	}
 	s.mountMu.Lock()
 	defer s.mountMu.Unlock()
-	var fresh mountState
-	if found, err := s.get(ctx, mountPath, &fresh); err != nil || !found {
-		return s.mount, err
+	if s.mount.changes == m.changes { // else what was read may be outdated already
+		fresh.changes = m.changes
+		s.mount = fresh
 	}
-	s.mount = fresh
 	return fresh, nil
 }
 
@@ -183,7 +188,7 @@ func (s *Store) changeMount(ctx context.Context, change func(*mountState) bool) 
 	}
 	s.mountMu.Lock()
 	defer s.mountMu.Unlock()
-	m.stale = s.mount.stale // another node may have written meanwhile
+	m.stale, m.changes = s.mount.stale, s.mount.changes+1 // another node may have written meanwhile
 	s.mount = m
 	return nil
 }

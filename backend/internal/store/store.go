@@ -124,6 +124,7 @@ func (s *Store) Invalidate(path string) {
 	case "mount/":
 		s.mountMu.Lock()
 		s.mount.stale = true
+		s.mount.changes++
 		s.mountMu.Unlock()
 	default:
 		if path == configPath {
