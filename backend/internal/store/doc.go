@@ -48,7 +48,8 @@
 //
 // store.go opens a mount, and shared.go has the caches and locks. commit.go writes keys: every
 // change of one ends in CommitKey. load.go reads keys, index.go has the entries that lead to
-// them, and delete.go removes keys. due.go files a key under the minute in which something is
+// them, summaries.go keeps what lists show of them, and delete.go removes keys.
+// due.go files a key under the minute in which something is
 // due for it, due_minutes.go returns to the tick what is due, and due_hours.go keeps the
 // markers of the minutes that have entries. All writes and reads of JSON are in entries.go.
 package store

@@ -19,8 +19,9 @@ func whyCommand() *Command {
 		name: "why", usage: "NAME", arguments: keyNames, synopsis: "Shows why a client is refused, and what helps", reads: true,
 		text: `
   Shows why a client is refused, or was refused recently, and which command helps. NAME
-  is the name of its key, or part of the customer's own name or contact. With - instead
-  of NAME, the key itself is read from standard input, without showing it.
+  is the name of its key, part of the customer's own name or contact, or a value of its
+  metadata, such as a customer number. With - instead of NAME, the key itself is read
+  from standard input, without showing it. Of a deleted key, it shows who deleted it.
 
       $ apikeys why acme
 `,

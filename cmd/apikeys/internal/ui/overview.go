@@ -127,9 +127,12 @@ func (w *week) keys(page []engine.Key) {
 		w.add(k.Rotates, k, "rotation", "gets a new version")
 		w.add(k.Expires, k, "key expiration", "expires")
 		for _, c := range k.Planned {
-			if c.State == "active" {
+			switch {
+			case c.State == "active":
 				w.add(c.Time, k, "activation", fmt.Sprintf("version %d becomes the current one", c.Version))
-			} else {
+			case c.Version == k.Current:
+				w.add(c.Time, k, "version end", fmt.Sprintf("version %d ends at the latest, by its age", c.Version))
+			default:
 				w.ends(c.Time, k, c.Version)
 			}
 		}
