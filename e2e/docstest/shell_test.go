@@ -167,7 +167,7 @@ func (s *shell) background(c command) {
 // become has the commands that follow use another token.
 func (s *shell) become(token string) {
 	s.t.Helper()
-	if _, _, err := s.run("export VAULT_TOKEN="+token, ""); err != nil {
+	if _, _, err := s.run("unset BAO_TOKEN; export VAULT_TOKEN="+token, ""); err != nil {
 		s.t.Fatal(err)
 	}
 }
