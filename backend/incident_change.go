@@ -27,7 +27,7 @@ func (b *Backend) changeIncident(ctx context.Context, c *call, i *incident.Incid
 	if !i.Closed.IsZero() {
 		return nil, badInput("incident %q is closed and cannot be changed: open another one, with an id of its own", i.ID)
 	}
-	for _, field := range []string{fieldTokens, fieldRole, fieldDryRun} {
+	for _, field := range []string{fieldTokens, fieldSHA256, fieldRole, fieldDryRun} {
 		if c.has(field) {
 			return nil, badInput("incident %q exists, and %s is for a new one: what it affects cannot be changed, "+
 				"so open another one, with an id of its own", i.ID, field)
@@ -170,7 +170,7 @@ func (c *call) noteIncident(ctx context.Context, i *incident.Incident, cause key
 	}
 	text := cause.Reason
 	if c.has(fieldKeys) {
-		names := linesOf(c.list(fieldKeys))
+		names := c.keyNames()
 		if len(names) == 0 || len(names) > maxItems {
 			return nil, badInput("keys must hold between 1 and %d names, got %d", maxItems, len(names))
 		}

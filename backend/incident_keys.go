@@ -62,21 +62,18 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 	if marked {
 		key.Holder = incident.HolderOf(k, i.Mark)
 	}
+	var concerned []int
+	if !marked { // the incident is undecided, or its work has not changed the key
+		concerned = k.Leaked(i.Leak(t, now), now)
+	}
 	endedBy := map[string]bool{}
 	for n := range k.Versions {
 		v := &k.Versions[n]
-		affects := t.Names(v)
-		switch {
-		case marked:
-			affects = m.Affects(v)
-		case t.Versions == nil && i.Finished.IsZero(): // the work has not come to it yet
-			affects = v.AcceptedAt(now) && (i.Started.IsZero() || !v.CreatedTime.After(i.Started))
-		}
-		if !affects {
+		if affects := marked && m.Affects(v); !affects && !slices.Contains(concerned, v.Number) {
 			continue
 		}
 		key.Versions = append(key.Versions, v.Number)
-		if next, ok := k.Version(v.SupersededBy); m.Version == 0 && ok && hasLeaked(v, now) && !hasLeaked(&next, now) {
+		if next, ok := k.Version(v.SupersededBy); m.Version == 0 && ok && v.HasLeaked() && !next.HasLeaked() {
 			key.Successor = next.Number // of an ordinary rotation, or of another incident
 		}
 		by := ""
@@ -94,10 +91,18 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 	if len(endedBy) > 0 && !endedBy[""] {
 		key.EndedBy = slices.Min(slices.Collect(maps.Keys(endedBy)))
 	}
+	key.Reach = reachOf(k, t, key.Versions, m)
 	return key
 }
 
-// hasLeaked reports whether an incident has ended v, or ends it after an overlap.
-func hasLeaked(v *keyring.Version, now time.Time) bool {
-	return v.EndsCompromised || v.StateAt(now) == keyring.StateCompromised
+// reachOf returns what an incident does to k beyond what t names. concerned are its versions, and m its
+// mark in k, if there is one.
+func reachOf(k *keyring.Key, t incident.Target, concerned []int, m keyring.JobMark) (r response.Reach) {
+	for _, number := range concerned {
+		if v, _ := k.Version(number); t.Versions != nil && !t.Names(&v) {
+			r.Exchanged = append(r.Exchanged, number)
+		}
+	}
+	r.Secondary, r.SecondaryEnds = k.Secondary(m)
+	return r
 }

@@ -24,7 +24,7 @@ func TestAnIncidentNamesItsKeysWhereItIsAsked(t *testing.T) {
 		{object{"mode": "replace"}, "[1 2] false 3", "[1 2] false 3"},
 		{object{"mode": "end"}, "[1 2] false <nil>", "[1 2] false <nil>"},
 		{object{"mode": "rotate", "overlap_period": "10m"}, "[1 2] true 3", "[1 2] false 3"},
-		{object{"mode": "decide"}, "[1 2] true <nil>", "[2] true <nil>"},
+		{object{"mode": "decide"}, "[1 2] true <nil>", "[1 2] true <nil>"},
 	} {
 		m := newMount(t)
 		m.role(object{"overlap_period": "30m"})
@@ -35,7 +35,7 @@ func TestAnIncidentNamesItsKeysWhereItIsAsked(t *testing.T) {
 		if got := m.read("incidents/i"); got["affected"] != nil {
 			t.Errorf("%v: nobody has asked, and it answers %v", tc.mode, got["affected"])
 		}
-		look := func(want string) {
+		look := func(want string, later bool) {
 			t.Helper()
 			all, _ := m.request(logical.ReadOperation, "incidents/i", object{"affected": 5}).data["affected"].([]any)
 			if len(all) != 2 {
@@ -43,15 +43,15 @@ func TestAnIncidentNamesItsKeysWhereItIsAsked(t *testing.T) {
 			}
 			for _, one := range all {
 				if k := aMap(t, one); k["name"] == "acme" {
-					if got := fmt.Sprint(k["versions"], " ", k["accepted"], " ", k["successor"]); got != want || (k["accepted_until"] != nil) != (k["accepted"] == true && want[1] == '1') {
+					if got := fmt.Sprint(k["versions"], " ", k["accepted"], " ", k["successor"]); got != want || (k["accepted_until"] != nil) != (k["accepted"] == true && !later) {
 						t.Errorf("%v: it is %v, want %s", tc.mode, k, want)
 					}
 				}
 			}
 		}
-		look(tc.want)
+		look(tc.want, false)
 		m.pass(time.Hour)
-		look(tc.later)
+		look(tc.later, true)
 		if all, _ := m.request(logical.ReadOperation, "incidents/i", object{"affected": 1}).data["affected"].([]any); len(all) != 1 {
 			t.Errorf("%v: of one key it answers %v", tc.mode, all)
 		}

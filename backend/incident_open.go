@@ -41,7 +41,7 @@ func (b *Backend) openIncident(ctx context.Context, c *call, cause keyring.Cause
 		return nil, err
 	}
 	if c.flag(fieldDryRun) {
-		return b.previewIncident(ctx, c, &i, mode, affected.targets)
+		return b.previewIncident(ctx, c, &i, mode, affected)
 	}
 	return b.beginIncident(ctx, c, &i, mode, affected)
 }
@@ -106,13 +106,15 @@ type affected struct {
 	names   []string
 	// text describes them for people.
 	text string
+	// digests is set if the request has sha256.
+	digests *digestsFound
 }
 
 // readAffected returns the keys that a request names.
 func (b *Backend) readAffected(ctx context.Context, c *call, i *incident.Incident) (*affected, error) {
 	given := ""
 	for _, field := range []string{fieldTokens, fieldKeys, fieldRole} {
-		if !c.has(field) {
+		if !c.has(field) && (field != fieldTokens || !c.has(fieldSHA256)) { // digests stand for tokens
 			continue
 		}
 		if given != "" {
@@ -127,23 +129,39 @@ func (b *Backend) readAffected(ctx context.Context, c *call, i *incident.Inciden
 		targets, text, err := c.targetsNamed(ctx, i, c.keyNames())
 		return &affected{targets: targets, text: text}, err
 	case fieldTokens:
-		found, err := b.targetsOf(ctx, c, linesOf(c.list(fieldTokens)), maxItems)
-		if err != nil {
-			return nil, err
-		}
-		if found.unasked {
-			return nil, errTooManyMisses
-		}
-		found.addDamaged(c)
-		if i.UnknownTokens = found.unknown; len(found.targets) == 0 {
-			return nil, badInput("tokens: none belongs to a key of this mount: they are mistyped, cut off, of another mount, or of keys that were deleted")
-		}
-		if found.unknown > 0 {
-			c.warn(fmt.Sprintf("%d of %d tokens belong to no key of this mount, see identify", found.unknown, found.given))
-		}
-		return &affected{targets: found.targets, text: namesText(found.names)}, nil
+		return b.affectedTokens(ctx, c, i)
 	}
 	return nil, badInput("one of tokens, keys and role is required: what has leaked")
+}
+
+// affectedTokens returns the keys to which the tokens and the digests in a request belong.
+func (b *Backend) affectedTokens(ctx context.Context, c *call, i *incident.Incident) (_ *affected, err error) {
+	a, found := &affected{}, &foundTargets{imported: map[string]bool{}}
+	if c.has(fieldTokens) {
+		if found, err = b.targetsOf(ctx, c, linesOf(c.list(fieldTokens)), maxItems); err != nil {
+			return nil, err
+		}
+	}
+	if found.unasked {
+		return nil, errTooManyMisses
+	}
+	if c.has(fieldSHA256) {
+		if a.digests, err = b.addDigests(ctx, c, found, c.list(fieldSHA256)); err != nil {
+			return nil, err
+		}
+	}
+	found.addDamaged(c)
+	if searches := a.digests != nil && c.flag(fieldDryRun); len(found.targets) == 0 && !searches {
+		return nil, badInput("tokens: none belongs to a key of this mount: they are mistyped, cut off, of another mount, or of keys that were deleted")
+	}
+	if len(found.targets) > maxItems {
+		return nil, badInput("tokens and sha256 belong to %d keys, and one incident takes %d: divide them", len(found.targets), maxItems)
+	}
+	if i.UnknownTokens = found.unknown; found.unknown > 0 {
+		c.warn(fmt.Sprintf("%d of %d tokens belong to no key of this mount, see identify", found.unknown, found.given))
+	}
+	a.targets, a.text = found.targets, namesText(found.names)
+	return a, nil
 }
 
 func (c *call) affectedRole(ctx context.Context, i *incident.Incident) (*affected, error) {

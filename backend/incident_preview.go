@@ -13,6 +13,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/incident"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
@@ -22,9 +23,9 @@ import (
 const lately = 24 * time.Hour
 
 // previewIncident answers what an incident would do, and changes nothing.
-func (b *Backend) previewIncident(
-	ctx context.Context, c *call, i *incident.Incident, mode incident.Mode, targets []incident.Target,
-) (*logical.Response, error) {
+func (b *Backend) previewIncident(ctx context.Context, c *call, i *incident.Incident, mode incident.Mode, a *affected) (*logical.Response, error) {
+	i.Mode, i.Mark = mode, i.ID+".preview"
+	targets := a.targets
 	if i.Role != "" {
 		ids, more, err := c.store.SomeMembers(ctx, i.Role, maxItems)
 		if err != nil {
@@ -41,7 +42,7 @@ func (b *Backend) previewIncident(
 	now := c.store.Now()
 	rows := []response.Affected{}
 	for _, t := range targets {
-		row, err := c.previewKey(ctx, i, mode, t, now)
+		row, err := c.previewKey(ctx, i, t, now)
 		if errors.Is(err, store.ErrDamaged) {
 			row, err = &response.Affected{
 				Name: t.KeyID, KeyID: t.KeyID, InUse: "unknown",
@@ -58,46 +59,52 @@ func (b *Backend) previewIncident(
 	if mode == incident.Decide {
 		c.warn("mode=decide ends nothing: shown is what is affected")
 	}
-	return responseOf(response.Incident{Mode: string(mode), Would: rows}), nil
+	preview := response.Incident{Mode: string(mode), Would: rows}
+	if a.digests != nil {
+		preview.Found, preview.HasImports = a.digests.at, a.digests.imports
+	}
+	return responseOf(preview), nil
 }
 
 // previewKey returns what an incident would do to one key, nil if that changes nothing.
-func (c *call) previewKey(ctx context.Context, i *incident.Incident, mode incident.Mode, t incident.Target, now time.Time) (*response.Affected, error) {
+func (c *call) previewKey(ctx context.Context, i *incident.Incident, t incident.Target, now time.Time) (*response.Affected, error) {
 	k, err := c.store.Key(ctx, t.KeyID)
-	if k == nil || err != nil || i.Role != "" && k.Role != i.Role {
+	if k == nil || err != nil || !k.Deleted.IsZero() || i.Role != "" && k.Role != i.Role {
 		return nil, err
 	}
-	leak := keyring.Leak{Versions: t.Versions, Digests: t.Digests, Since: now, Clock: now, Overlap: i.Overlap, Named: i.Role == ""}
-	leaked := slices.DeleteFunc(k.Leaked(leak, now), func(number int) bool {
+	r, err := c.keeper.RoleOf(ctx, k)
+	if err != nil {
+		return nil, err
+	}
+	after, err := c.keeper.AfterLeak(ctx, k, r, i.Leak(t, now), i.Mode == incident.Replace || i.Mode == incident.Rotate, keyring.Cause{}, now)
+	if err != nil {
+		return nil, err
+	}
+	m, _ := after.MarkOf(i.Mark)
+	leaked := slices.DeleteFunc(m.Versions, func(number int) bool {
 		v, _ := k.Version(number)
 		return v.StateAt(k.Now(now)) == keyring.StateCompromised
 	})
-	row := &response.Affected{Name: k.NameOrID(), KeyID: k.ID, Versions: leaked}
-	if mode != incident.End && mode != incident.Decide {
-		if row.Successor, row.NoSuccessor, err = c.keeper.CanReplace(ctx, k, leak, now); err != nil {
-			return nil, err
-		}
+	row := &response.Affected{
+		Name: k.NameOrID(), KeyID: k.ID, Versions: leaked, Successor: m.Version > 0 && m.Unread == "", NoSuccessor: m.Unread, Reach: reachOf(after, t, leaked, m),
 	}
 	if len(leaked) == 0 && !row.Successor && row.NoSuccessor == "" {
 		return nil, nil
 	}
-	return row, c.previewUse(ctx, k, leaked, now, row)
+	c.previewUse(ctx, k, r, now, row)
+	return row, nil
 }
 
 // previewUse adds to row who would be refused: the sources that use the versions, as far as
 // that is known.
-func (c *call) previewUse(ctx context.Context, k *keyring.Key, leaked []int, now time.Time, row *response.Affected) error {
-	r, err := c.keeper.RoleOf(ctx, k)
-	if err != nil {
-		return err
-	}
+func (c *call) previewUse(ctx context.Context, k *keyring.Key, r *role.Role, now time.Time, row *response.Affected) {
 	use, err := c.uses.Read(ctx, k.ID, now)
 	if err != nil {
 		row.InUse, row.Why = "unknown", "the stored use of the key cannot be read"
-		return nil
+		return
 	}
 	sources := map[string]bool{}
-	for _, number := range leaked {
+	for _, number := range row.Versions {
 		for name, s := range use[number].Sources {
 			if s.LastUsed.After(row.Used) {
 				row.Used = s.LastUsed
@@ -110,11 +117,10 @@ func (c *call) previewUse(ctx context.Context, k *keyring.Key, leaked []int, now
 	if len(sources) > 0 {
 		names := slices.Sorted(maps.Values(usage.DisplayNames(sources)))
 		row.InUse, row.Sources = "yes", names[:min(len(names), maxNamed)]
-		return nil
+		return
 	}
 	row.InUse = "no"
-	if slices.ContainsFunc(leaked, func(number int) bool { return !c.uses.Drained(ctx, k, number, r.DrainQuietPeriod, k.Now(now)).Drained }) {
+	if slices.ContainsFunc(row.Versions, func(number int) bool { return !c.uses.Drained(ctx, k, number, r.DrainQuietPeriod, k.Now(now)).Drained }) {
 		row.InUse, row.Why = "unknown", "no use in the last 24 hours is known"
 	}
-	return nil
 }

@@ -16,7 +16,7 @@ import (
 
 // sameIncident reports whether somebody repeats the request that opened an incident.
 func (b *Backend) sameIncident(ctx context.Context, c *call, i *incident.Incident) (bool, error) {
-	if !i.Closed.IsZero() || !c.has(fieldTokens) && !c.has(fieldKeys) && !c.has(fieldRole) {
+	if !i.Closed.IsZero() || !c.has(fieldTokens) && !c.has(fieldSHA256) && !c.has(fieldKeys) && !c.has(fieldRole) {
 		return false, nil
 	}
 	if c.has(fieldAction) || c.has(fieldForce) || c.flag(fieldDryRun) || c.text(fieldMode) != string(i.Mode) {

@@ -32,8 +32,17 @@ type foundTargets struct {
 	imported map[string]bool
 }
 
-// damagedToken is a token whose key could not be read. at is its index among the given tokens.
+// digestsFound is the answer to a dry run with sha256.
+type digestsFound struct {
+	// at has the indexes of the digests that belong to a key.
+	at []int
+	// imports is unset if the mount has no imported keys, so that no digest can be found.
+	imports bool
+}
+
+// damagedToken is a token whose key could not be read. at is its index in a field of the request.
 type damagedToken struct {
+	field  string
 	at     int
 	keyID  string
 	digest token.Digest
@@ -43,7 +52,7 @@ type damagedToken struct {
 // addDamaged adds the tokens whose key could not be read to the targets, with a warning for each.
 func (f *foundTargets) addDamaged(c *call) {
 	for _, one := range f.damaged {
-		c.warn(fmt.Sprintf(unreadKey, fieldTokens, one.at))
+		c.warn(fmt.Sprintf(unreadKey, one.field, one.at))
 		f.names = append(f.names, one.keyID)
 		f.targets = append(f.targets, incident.Target{KeyID: one.keyID, Versions: []int{}, Digests: []token.Digest{one.digest}})
 	}
@@ -108,23 +117,60 @@ func (b *Backend) addTarget(ctx context.Context, c *call, found *foundTargets, p
 		return false, nil
 	}
 	if id, damaged := store.DamagedKey(err); damaged {
-		found.damaged = append(found.damaged, damagedToken{at: found.asked, keyID: id, digest: digest, err: err})
+		found.damaged = append(found.damaged, damagedToken{field: fieldTokens, at: found.asked, keyID: id, digest: digest, err: err})
 		return true, nil
 	}
 	if errors.Is(err, store.ErrDamaged) { // identify says so
 		return false, nil
 	}
+	return err == nil && found.add(k, digest), err
+}
+
+// addDigests adds the imported versions with these SHA-256. Keys that the engine has made are not found
+// by their digest. A digest that belongs to no key is no wrong secret, and does not count as unknown.
+func (b *Backend) addDigests(ctx context.Context, c *call, found *foundTargets, texts []string) (*digestsFound, error) {
+	if len(texts) == 0 || len(texts) > maxItems {
+		return nil, badInput("sha256 must hold between 1 and %d digests, got %d", maxItems, len(texts))
+	}
+	imports, err := c.store.HasImports(ctx)
+	if err != nil {
+		return nil, err
+	}
+	result := &digestsFound{at: []int{}, imports: imports}
+	for at, text := range texts {
+		digest, err := token.ParseDigest(text)
+		if err != nil {
+			return nil, badInput("sha256, index %d: must be the SHA-256 of an API key, in 64 hex digits or in base64", at)
+		}
+		if !imports {
+			continue
+		}
+		k, err := b.readImport(ctx, c, digest, false)
+		if id, damaged := store.DamagedKey(err); damaged {
+			found.damaged = append(found.damaged, damagedToken{field: fieldSHA256, at: at, keyID: id, digest: digest, err: err})
+		} else if err != nil {
+			return nil, err
+		} else if !found.add(k, digest) {
+			continue
+		}
+		result.at = append(result.at, at)
+	}
+	return result, nil
+}
+
+// add adds the version of k with this digest, and reports whether there is one. k may be nil.
+func (f *foundTargets) add(k *keyring.Key, digest token.Digest) bool {
 	number := numberOf(k, digest)
-	if err != nil || number == 0 {
-		return false, err
+	if number == 0 {
+		return false
 	}
 	v, _ := k.Version(number)
-	found.imported[k.ID] = found.imported[k.ID] || v.Imported
-	if name := k.NameOrID(); !slices.ContainsFunc(found.targets, func(t incident.Target) bool { return t.KeyID == k.ID }) {
-		found.names = append(found.names, name)
+	f.imported[k.ID] = f.imported[k.ID] || v.Imported
+	if name := k.NameOrID(); !slices.ContainsFunc(f.targets, func(t incident.Target) bool { return t.KeyID == k.ID }) {
+		f.names = append(f.names, name)
 	}
-	found.targets = append(found.targets, incident.Target{KeyID: k.ID, Versions: []int{number}})
-	return true, nil
+	f.targets = append(f.targets, incident.Target{KeyID: k.ID, Versions: []int{number}})
+	return true
 }
 
 // numberOf returns the number of the version with this digest, 0 if k has none.

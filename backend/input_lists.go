@@ -48,7 +48,7 @@ func decodeList(v any) (any, error) {
 // pastedLists are the lists that people paste or read from a file, with an item on each line.
 // The value says whether lines are also divided at commas: a name has none, but an API key that
 // was imported may.
-var pastedLists = map[string]bool{fieldKeys: true, fieldTokens: false}
+var pastedLists = map[string]bool{fieldKeys: true, fieldSHA256: true, fieldTokens: false}
 
 // decodePasted is decodeValue for one of pastedLists.
 func decodePasted(name string) func(framework.FieldType, any) (any, error) {
@@ -56,6 +56,9 @@ func decodePasted(name string) func(framework.FieldType, any) (any, error) {
 		text, ok := v.(string)
 		if !ok {
 			return decodeList(v)
+		}
+		if name != fieldTokens && strings.Contains(text, "\x00") { // a report of tokens is answered alike, whatever it has
+			return nil, errors.New("text in UTF-8, got UTF-16 or binary data: save the file as UTF-8")
 		}
 		lines := linesOf([]string{text})
 		if !pastedLists[name] {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/vault/sdk/logical"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
 // TestALeakByNameEndsWhatCouldBeRestored has a key whose version 1 is gone for good, and whose version 2
@@ -127,4 +129,77 @@ func TestAReportFollowsTheExchange(t *testing.T) {
 	m.wantCodes("COMPROMISED VALID", v1, v2)
 	m.reportNow(v1)
 	m.wantCodes("COMPROMISED COMPROMISED", v1, v2)
+}
+
+func TestADeletedSuspectIsNotImportedAgain(t *testing.T) {
+	t.Parallel()
+	const primary, secondary = "legacy-0123456789-primary", "legacy-0123456789-secondary"
+	m := newMount(t)
+	m.role(nil)
+	m.key("acme", object{fieldImportKey: primary, fieldImportPrevious: []any{secondary}})
+	m.write("incidents/log", object{"tokens": primary, "mode": "decide"})
+	m.remove("keys/acme")
+	m.refused(http.StatusBadRequest, logical.UpdateOperation, "keys/acme", object{fieldRole: "r", fieldImportKey: primary})
+	m.key("acme", object{fieldImportKey: secondary})
+	m.wantCodes("COMPROMISED VALID", primary, secondary)
+}
+
+func TestNamesOfKeysCanBeQuotedEverywhere(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.role(nil)
+	m.key("acme", nil)
+	m.write("incidents/log", object{"keys": `"acme"`, "mode": "replace"})
+	m.write("incidents/log", object{"keys": `"acme"`, "action": "note"})
+	m.write("roles/r/rotate", object{"keys": `"acme"`})
+	m.refused(http.StatusBadRequest, logical.UpdateOperation, "incidents/wide", object{"keys": "\ufffd\ufffda\x00c\x00m\x00e\x00", "mode": "end"}, "UTF-16")
+}
+
+// TestAnIncidentShowsWhatItReaches reads the preview, the undecided incident and the decided one, for a
+// leaked version that was exchanged.
+func TestAnIncidentShowsWhatItReaches(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.selfRole(nil)
+	v1 := m.key("acme", nil)
+	m.use(text(t, m.exchange(v1)[fieldAPIKey]), "eu")
+	m.pass(2 * time.Hour)
+	shown := func(rows any) string {
+		row := aMap(t, list(t, rows)[0])
+		return toJSON([]any{row["versions"], row["exchanged"], row["accepted"]})
+	}
+	affected := func() any { return m.ok(logical.ReadOperation, "incidents/log", object{"affected": 1})["affected"] }
+	got := shown(m.write("incidents/log", object{"tokens": v1, "mode": "replace", "dry_run": true})["would"])
+	m.write("incidents/log", object{"tokens": v1, "mode": "decide"})
+	got += shown(affected())
+	m.write("incidents/log", object{"mode": "replace"})
+	if got += shown(affected()); got != "[[1,2],[2],null][[1,2],[2],true][[1,2],[2],false]" {
+		t.Errorf("shown are %s", got)
+	}
+}
+
+// TestAnImportedKeyIsNamedByItsDigest also checks that the overlap of its secondary key is announced.
+func TestAnImportedKeyIsNamedByItsDigest(t *testing.T) {
+	t.Parallel()
+	const primary, secondary = "legacy-0123456789-primary", "legacy-0123456789-secondary"
+	m := newMount(t)
+	m.role(object{"overlap_period": "1h"})
+	ask := object{"sha256": token.Sum("no key of this mount").Hex() + "\n" + token.Sum(primary).Hex(), "mode": "replace"}
+	dry := join2(ask, object{"dry_run": true})
+	if a := m.write("incidents/log", dry); toJSON([]any{a["sha256_found"], a["has_imports"]}) != "[[],false]" {
+		t.Errorf("without imports, the preview is %v", a)
+	}
+	m.refused(http.StatusBadRequest, logical.UpdateOperation, "incidents/log", ask, "none belongs to a key")
+	m.refused(http.StatusBadRequest, logical.UpdateOperation, "incidents/log", object{"sha256": "abc", "mode": "end"}, "sha256, index 0")
+	m.key("acme", object{fieldImportKey: primary, fieldImportPrevious: []any{secondary}})
+	ends, a := stamp(m.clock.Now().Add(time.Hour)), m.write("incidents/log", dry)
+	if row := aMap(t, list(t, a["would"])[0]); toJSON([]any{a["sha256_found"], row["versions"], row["secondary"]}) != "[[1],[2],[1]]" || row["secondary_overlap_ends"] != ends {
+		t.Errorf("the preview is %v", a)
+	}
+	m.write("incidents/log", ask)
+	i := m.write("incidents/log", ask) // a repetition
+	if told := toJSON(i["checklist"]); !strings.Contains(told, "secondary imported keys of 1 key has begun, and ends at "+ends) || i["unknown_tokens"] != nil {
+		t.Errorf("the incident is %v", i)
+	}
+	m.wantCodes("COMPROMISED VALID", primary, secondary)
 }

@@ -225,7 +225,8 @@ func (x *modelMachine) remove() {
 		x.Skip("keys should live for a while")
 	}
 	x.ask(logical.DeleteOperation, "keys/"+name, nil, func(ref *reference) int {
-		if ref.keys[name] != nil {
+		if k := ref.keys[name]; k != nil {
+			ref.burySuspects(k, x.now())
 			ref.remove(name)
 		}
 		return http.StatusNoContent

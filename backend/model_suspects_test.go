@@ -51,3 +51,13 @@ func (x *modelMachine) unlessSuspect(change func(*refKey, refRole) bool) func(*r
 		})
 	}
 }
+
+// burySuspects remembers the imported versions of a key that is being deleted, if an undecided incident
+// names them.
+func (m *reference) burySuspects(k *refKey, t time.Time) {
+	for _, number := range m.suspects(k, t) {
+		if v := k.version(number); v != nil && v.brought {
+			m.buried[v.token] = true
+		}
+	}
+}

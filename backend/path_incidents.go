@@ -33,9 +33,11 @@ func incidentFields() fields {
 		fieldID: textField("An id that you choose: 1 to 128 of A-Z a-z 0-9 _ . -, beginning with a letter or digit."),
 		fieldTokens: secret(listField("Up to 1000 leaked API keys, separated by commas or line breaks. To open an incident, set one of tokens, " +
 			"keys and role.")),
+		fieldSHA256: listField("SHA-256 of up to 1000 leaked imported keys, in hex or base64, with tokens or instead of it. Those that belong to " +
+			"no key are ignored."),
 		fieldKeys: listField("Names of up to 1000 affected keys, if you do not have the leaked API keys, separated by commas or line breaks. All " +
-			"their accepted versions are affected. With action=note: keys whose holders have received their new key."),
-		fieldRole: textField("Name of a role, if all its keys may have leaked. All their accepted versions are affected."),
+			"their accepted and restorable versions are affected. With action=note: keys whose holders have received their new key."),
+		fieldRole: textField("Name of a role, if all its keys may have leaked. All their accepted and restorable versions are affected."),
 		fieldMode: textField("Required to open an incident. replace ends the affected versions at once, and creates new ones. end creates no new " +
 			"ones. rotate creates new ones, and accepts the affected versions for overlap_period. decide changes nothing until you write another " +
 			"mode."),

@@ -291,5 +291,11 @@ func (b *Backend) deleteKey(ctx context.Context, c *call) (*logical.Response, er
 	if k == nil {
 		return nil, c.store.ForgetName(ctx, name)
 	}
-	return nil, c.keeper.Delete(ctx, k.ID, cause)
+	var open suspects
+	if k.Imported { // only an import can bring a deleted key back
+		if open, err = c.suspects(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return nil, c.keeper.Delete(ctx, k.ID, cause, open.leaks(k, c.store.Now())...)
 }

@@ -12,7 +12,7 @@ type IncidentInfo struct {
 	Opened time.Time `json:"opened_time"`
 }
 
-// Incident is the response of incidents/:id. That of a dry run has only Mode and Would.
+// Incident is the response of incidents/:id. That of a dry run has only Mode, Would, Found and HasImports.
 type Incident struct {
 	ID        string `json:"id" help:"Id of the incident."`
 	State     string `json:"state" help:"decide (waits for your decision), working, paused, waiting (for the rest of the checklist), completed or closed."`
@@ -53,6 +53,9 @@ type Incident struct {
 
 	Affected []AffectedKey `json:"affected,omitempty" help:"With affected in the request: the affected keys."`
 	Would    []Affected    `json:"would" help:"With dry_run: the planned changes."`
+
+	Found      []int `json:"sha256_found,omitempty" help:"With dry_run and sha256: the indexes of the digests that belong to a key, from 0."`
+	HasImports bool  `json:"has_imports,omitempty" sent:"with sha256_found" help:"With dry_run and sha256: whether the mount has ever imported a key."`
 }
 
 // AffectedKey is the present state of a key of an incident.
@@ -70,6 +73,14 @@ type AffectedKey struct {
 	// Holder is empty until the work has come to the key, and with an older engine.
 	Holder  string `json:"holder,omitempty" note:"the state of its client: none if it needs no new key, waiting, told according to a note, fetched or adopted"`
 	EndedBy string `json:"ended_by,omitempty" note:"the id of another incident that has ended all these versions"`
+	Reach
+}
+
+// Reach is what an incident does to a key beyond the API keys that were given.
+type Reach struct {
+	Exchanged     []int     `json:"exchanged,omitempty" note:"those of the versions that were issued at rotate-self for a leaked one"`
+	Secondary     []int     `json:"secondary,omitempty" note:"imported versions that have not leaked, and whose overlap begins with the successor"`
+	SecondaryEnds time.Time `json:"secondary_overlap_ends,omitzero"`
 }
 
 // Failure is a key for which the work of an incident failed.
@@ -104,4 +115,5 @@ type Affected struct {
 	Used        time.Time `json:"last_used_time,omitzero"`
 	Sources     []string  `json:"sources"`
 	Why         string    `json:"why" note:"if in_use is unknown"`
+	Reach
 }

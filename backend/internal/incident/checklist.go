@@ -128,7 +128,12 @@ func (i *Incident) judge(item Item, now time.Time, verifiers []Verifier) (passed
 			by := i.toldBy()
 			one, many = "was told of its new key"+by, "have their new key, or were told of it"+by
 		}
-		return i.clients(i.Counts.Told, one, many, func(h Holder) bool { return !h.Told })
+		passed, evidence = i.clients(i.Counts.Told, one, many, func(h Holder) bool { return !h.Told })
+		if n := i.Counts.Secondary; n > 0 {
+			evidence += fmt.Sprintf("; the overlap of the secondary imported keys of %s has begun, and ends at %s: their clients need the new key, too",
+				count(n, "key"), stamp(i.SecondaryEnds))
+		}
+		return passed, evidence
 	case ItemAdopted:
 		return i.clients(i.Counts.Adopted, "uses its new key", "use their new key", func(Holder) bool { return true })
 	case ItemQuiet:

@@ -28,6 +28,9 @@ type Counts struct {
 	Told    int `json:"told,omitempty"`
 	Noted   int `json:"noted,omitempty"`
 	Adopted int `json:"adopted,omitempty"`
+	// Secondary is the number of those keys whose new version has begun the overlap of secondary imported
+	// ones, see Key.Secondary.
+	Secondary int `json:"secondary,omitempty"`
 }
 
 // standing is how one key stands, or the sum of several. Of the times, the sum has the latest.
@@ -36,6 +39,8 @@ type standing struct {
 	// until is when the accepted affected versions end, and ended when the others have.
 	until, ended  time.Time
 	told, adopted time.Time
+	// secondary is when the overlap of the secondary versions ends.
+	secondary time.Time
 }
 
 // stand returns how a key stands in the incident with this mark. k may be nil.
@@ -71,6 +76,9 @@ func stand(k *keyring.Key, mark string) (s standing) {
 		return s
 	}
 	s.Made = min(1, m.Version)
+	if numbers, end := k.Secondary(m); len(numbers) > 0 {
+		s.Secondary, s.secondary = 1, end
+	}
 	for i := range k.Versions {
 		v := &k.Versions[i]
 		if v.Number < needs || v.State.Ended() || v.EndsCompromised {
@@ -127,6 +135,7 @@ func (s *standing) replace(before, after *standing) {
 	s.Told += after.Told - before.Told
 	s.Noted += after.Noted - before.Noted
 	s.Adopted += after.Adopted - before.Adopted
+	s.Secondary, s.secondary = s.Secondary+after.Secondary-before.Secondary, clock.Later(s.secondary, after.secondary)
 	s.until, s.ended = clock.Later(s.until, after.until), clock.Later(s.ended, after.ended)
 	s.told, s.adopted = clock.Later(s.told, after.told), clock.Later(s.adopted, after.adopted)
 }
@@ -350,7 +359,7 @@ func (r *Records) current(i *Incident) *Incident {
 		return &now
 	}
 	now.AsOf, now.ToldTime, now.AdoptedTime, now.Holders = r.store.Now(), t.told, t.adopted, slices.Clone(t.holders)
-	now.Counts, now.Work.Ends, now.Work.Changed = t.Counts, t.end(), t.changed
+	now.Counts, now.Work.Ends, now.Work.Changed, now.SecondaryEnds = t.Counts, t.end(), t.changed, t.secondary
 	now.CountsMade, now.UnmadeKnown = false, false
 	now.Work.Failures = slices.DeleteFunc(slices.Clone(i.Work.Failures), func(f Failure) bool { return f.Unmade })
 	for _, h := range t.holders {

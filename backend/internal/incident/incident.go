@@ -124,6 +124,8 @@ type Incident struct {
 	// ToldTime is when the last client got its key, and AdoptedTime when the last one first used it.
 	ToldTime    time.Time `json:"told_time,omitzero"`
 	AdoptedTime time.Time `json:"adopted_time,omitzero"`
+	// SecondaryEnds is when the last overlap of Counts.Secondary ends.
+	SecondaryEnds time.Time `json:"secondary_ends,omitzero"`
 	// CountsMade and UnmadeKnown say that bitmaps have what commit 433cc90 has counted. They are
 	// unset once the keys were counted. That commit would otherwise miss the bitmaps after a
 	// downgrade, and take the incident for completed.

@@ -96,6 +96,17 @@ func (v *Version) usableAfter(t, now time.Time) bool {
 // HasLeaked reports whether v has ended as compromised, or does so after an overlap.
 func (v *Version) HasLeaked() bool { return v.EndsCompromised || v.State == StateCompromised }
 
+// Secondary returns the versions that were imported beside another one and have not leaked, and whose
+// overlap has begun with the successor that the incident of m has made. end is that of the overlap.
+func (k *Key) Secondary(m JobMark) (numbers []int, end time.Time) {
+	for i := range k.Versions {
+		if v := &k.Versions[i]; v.Beside && !v.HasLeaked() && m.Version > 0 && v.SupersededBy == m.Version {
+			numbers, end = append(numbers, v.Number), clock.Later(end, v.OverlapEnds)
+		}
+	}
+	return numbers, end
+}
+
 // voidHandover makes the hand-over code of k useless if it would deliver the successor of v, which is
 // about to end as leaked: the code may have leaked with v. If another version is active, the code
 // stays valid, because it may have just been sent to the right person.

@@ -55,49 +55,45 @@ func (kp *Keeper) RotateForJob(ctx context.Context, id, job string, cause keyrin
 // if that is about any of its versions. The error is ErrNoKey, or a failure of storage.
 func (kp *Keeper) EndLeaked(ctx context.Context, id string, leak keyring.Leak, replace bool, cause keyring.Cause) (*keyring.Key, error) {
 	_, after, _, err := kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
-		if _, done := k.MarkOf(leak.Incident); done {
-			return k, nil
-		}
-		cause.Now, leak.Clock = now, now
-		leak.Overlap = min(leak.Overlap, r.MaxOverlapPeriod)
-		kept := KeepPlaintext(k, r) // it may be the successor
-		m := keyring.JobMark{ID: leak.Incident}
-		if replace {
-			var err error
-			if leak.Successor, m.Unread, err = kp.mintSuccessor(ctx, kept, r, leak, now); err != nil {
-				return nil, err
-			}
-			leak.EndPending = m.Unread != ""
-		}
-		next, numbers := kept.EndLeaked(cause, r.Policy(), leak)
-		if next == kept && m.Unread == "" {
-			return k, nil
-		}
-		m.Retired, m.Versions = len(numbers), numbers
-		active, ok := next.Active()
-		switch {
-		case ok && active.Incident == leak.Incident:
-			m.Version = active.Number
-		case m.Unread != "": // its client waits for the next version, whoever makes it
-			m.Version = next.Latest() + 1
-		}
-		if m.Needs = m.Version; m.Needs == 0 && replace && !k.Leased() {
-			m.Needs = active.Number
-		}
-		return next.Mark(m, kp.JobOver), nil
+		return kp.AfterLeak(ctx, k, r, leak, replace, cause, now)
 	})
 	return after, err
 }
 
-// CanReplace reports whether EndLeaked would give a key a successor for leak. If the key needs
-// one and would not get it, why says what to do. It stores nothing.
-func (kp *Keeper) CanReplace(ctx context.Context, k *keyring.Key, leak keyring.Leak, now time.Time) (can bool, why string, err error) {
-	r, err := kp.RoleOf(ctx, k)
-	if err != nil {
-		return false, "", err
+// AfterLeak returns what EndLeaked makes of k at now. It stores nothing.
+func (kp *Keeper) AfterLeak(
+	ctx context.Context, k *keyring.Key, r *role.Role, leak keyring.Leak, replace bool, cause keyring.Cause, now time.Time,
+) (*keyring.Key, error) {
+	if _, done := k.MarkOf(leak.Incident); done {
+		return k, nil
 	}
-	successor, why, err := kp.mintSuccessor(ctx, KeepPlaintext(k, r), r, leak, now)
-	return successor != nil, why, err
+	cause.Now, leak.Clock = now, now
+	leak.Overlap = min(leak.Overlap, r.MaxOverlapPeriod)
+	kept := KeepPlaintext(k, r) // it may be the successor
+	m := keyring.JobMark{ID: leak.Incident}
+	if replace {
+		var err error
+		if leak.Successor, m.Unread, err = kp.mintSuccessor(ctx, kept, r, leak, now); err != nil {
+			return nil, err
+		}
+		leak.EndPending = m.Unread != ""
+	}
+	next, numbers := kept.EndLeaked(cause, r.Policy(), leak)
+	if next == kept && m.Unread == "" {
+		return k, nil
+	}
+	m.Retired, m.Versions = len(numbers), numbers
+	active, ok := next.Active()
+	switch {
+	case ok && active.Incident == leak.Incident:
+		m.Version = active.Number
+	case m.Unread != "": // its client waits for the next version, whoever makes it
+		m.Version = next.Latest() + 1
+	}
+	if m.Needs = m.Version; m.Needs == 0 && replace && !k.Leased() {
+		m.Needs = active.Number
+	}
+	return next.Mark(m, kp.JobOver), nil
 }
 
 // mintSuccessor makes the token that takes the place of the active version, see NeedsSuccessor.
