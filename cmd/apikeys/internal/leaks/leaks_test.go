@@ -4,8 +4,11 @@ package leaks
 
 import (
 	"compress/gzip"
+	"encoding/base64"
 	"fmt"
 	"io"
+	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +18,18 @@ import (
 
 const pattern = `key_[0-9A-Za-z]{12}_[0-9A-Za-z]{10}\b`
 
+// keysIn returns what is found in a text: the keys of the role, and the other strings that the engine
+// would know as imported keys.
+func keysIn(text string) ([]string, error) {
+	found, err := Find(strings.NewReader(text), []string{pattern})
+	if err != nil {
+		return nil, err
+	}
+	return append(found.Keys, slices.DeleteFunc(found.Others, func(other string) bool {
+		return !slices.Contains([]string{"imported-number-one", "imported-number-two", "legacy/old+0123456789=="}, other)
+	})...), nil
+}
+
 func TestFindInWhatPeopleHave(t *testing.T) {
 	t.Parallel()
 	const one, two = "key_Exam9leKey1d_0123456789", "key_Exam9leKey2d_0123456789"
@@ -23,8 +38,8 @@ func TestFindInWhatPeopleHave(t *testing.T) {
 		want []string
 	}{
 		"a log":                  {"GET /?k=" + one + " 200\nAuthorization: Bearer " + two + "\r\n" + one, []string{one, two}},
-		"gitleaks":               {`[{"Description":"x","Secret":"imported-one","File":"a"},{"Secret":"` + one + `"}]`, []string{one, "imported-one"}},
-		"TruffleHog, by lines":   {"{\"Raw\":\"imported-two\",\"Verified\":false}\n{\"Raw\":\"" + one + "\"}\n", []string{one, "imported-two"}},
+		"gitleaks":               {`[{"Description":"x","Secret":"imported-number-one","File":"a"},{"Secret":"` + one + `"}]`, []string{one, "imported-number-one"}},
+		"TruffleHog, by lines":   {"{\"Raw\":\"imported-number-two\",\"Verified\":false}\n{\"Raw\":\"" + one + "\"}\n", []string{one, "imported-number-two"}},
 		"with a byte-order mark": {"\xef\xbb\xbf[{\"Secret\":\"" + one + "\"}]", []string{one}},
 		"a log of JSON lines":    {`{"msg":"key=` + one + `"}`, []string{one}},
 		"nothing":                {"", nil},
@@ -34,22 +49,23 @@ func TestFindInWhatPeopleHave(t *testing.T) {
 		"UTF-16 from a tail":     {utf16(t, unicode.LittleEndian, one+"\r\n")[2:], []string{one}},
 		"UTF-16 behind a log":    {"GET /?k=" + one + "\n" + utf16(t, unicode.LittleEndian, "k="+two), []string{one, two}},
 		"a log behind UTF-16":    {utf16(t, unicode.LittleEndian, "k="+two) + "GET /?k=" + one + "\n", []string{one, two}},
-		"TruffleHog, in UTF-16":  {utf16(t, unicode.LittleEndian, "{\"Raw\":\"imported-two\",\"Who\":\"一\"}\r\n"), []string{"imported-two"}},
+		"TruffleHog, in UTF-16":  {utf16(t, unicode.LittleEndian, "{\"Raw\":\"imported-number-two\",\"Who\":\"一\"}\r\n"), []string{"imported-number-two"}},
 		"a rotated log":          {compressed(t, "GET /?k="+one) + compressed(t, "\nGET /?k="+two), []string{one, two}},
-		"a compressed report":    {compressed(t, `[{"Secret":"imported-one"}]`), []string{"imported-one"}},
+		"a compressed report":    {compressed(t, `[{"Secret":"imported-number-one"}]`), []string{"imported-number-one"}},
 	} {
-		got, err := Find(strings.NewReader(tt.text), []string{pattern})
+		got, err := keysIn(tt.text)
 		if err != nil || !slices.Equal(got, tt.want) {
 			t.Errorf("%s: %q, %v, want %q", name, got, err, tt.want)
 		}
 	}
 }
 
-// TestImportedKeysAreFoundInReports checks that reports of scanners, and texts as people paste them, are
+// TestImportedKeysAreFoundInReports checks that reports of scanners, and files of any other structure, are
 // read whole: an imported key, which has no form of its own, is found beside one of the engine.
 func TestImportedKeysAreFoundInReports(t *testing.T) {
 	t.Parallel()
 	const made, imported = "key_Exam9leKey1d_0123456789", "legacy/old+0123456789=="
+	b64 := func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
 	snippet := func(text string) string {
 		return `{"ruleId":"partner","locations":[{"physicalLocation":{"artifactLocation":{"uri":"a.yml"},"region":{"snippet":{"text":"` + text + `"}}}}]}`
 	}
@@ -64,6 +80,7 @@ func TestImportedKeysAreFoundInReports(t *testing.T) {
 		"SARIF with whole lines":   `{"version":"2.1.0","runs":[{"results":[` + snippet(made) + "," + snippet(`  API_KEY: \"`+imported+`\"`) + `]}]}`,
 		"gitleaks, in CSV":         "RuleID,Commit,File,SymlinkFile,Secret,Match,StartLine\nx,abc,a.yml,," + made + ",m,1\nx,abc,a.yml,," + imported + ",\"m, \"\"n\"\"\",2\n",
 		"the same, from Excel":     "\uFEFFRuleID;Secret;Match\r\nx;" + made + ";m\r\nx;" + imported + ";m\r\n",
+		"with a line of spaces":    "RuleID,Secret\nx," + made + "\n  \r\nx," + imported + "\n ",
 		"the same, from a Mac":     "RuleID,Secret\rx," + made + "\rx," + imported + "\r",
 		"gitleaks, in XML":         "<?xml version=\"1.0\"?>\n<failure>&#34;Secret&#34;: &#34;" + made + "&#34;,&#xA;&#34;Secret&#34;: &#34;" + imported + "&#34;</failure>",
 		"TruffleHog":               `{"DetectorName":"CustomRegex","Raw":"` + made + `","RawV2":"","Redacted":""}` + "\n" + `{"DetectorName":"CustomRegex","Raw":"` + imported + `"}`,
@@ -86,8 +103,19 @@ func TestImportedKeysAreFoundInReports(t *testing.T) {
 		"an .env file":           "export ACME='" + made + "'\nGLOBEX=" + imported + "\n",
 		"YAML":                   "customers:\n  acme: " + made + "\n  globex: \"" + imported + "\"\n",
 		"a log":                  "GET /?api_key=" + made + "&x=1 200\nAuthorization: Bearer " + imported + "\n",
+		"a HAR file": `{"log":{"entries":[{"request":{"headers":[{"name":"X-Acme","value":"` + made + `"}],` +
+			`"postData":{"text":"{\"auth\":\"` + strings.ReplaceAll(imported, "/", `\\/`) + `\"}"}}}]}}`,
+		"a Postman collection": `{"variable":[{"key":"a","value":"` + made + `"},{"key":"b","value":"` + imported + `","type":"string"}]}`,
+		"a command":            "curl -u " + made + ": -H 'X-Acme:" + imported + "' https://api.example",
+		"a URL":                "GET /v1/" + made + "/orders?a=1&k=" + url.QueryEscape(imported) + "&b=2 HTTP/1.1",
+		"a sentence":           "I have tried (" + made + "), and then " + imported + ".",
+		"a Secret":             "data:\n  a: " + b64(made) + "\n  b: " + b64(imported+"\n") + "\n",
+		"Basic":                "Authorization: Basic " + b64("acme:"+made) + "\nAuthorization: Basic " + b64(imported+":"),
+		"base64 twice":         "10:00Z " + b64(b64(`"A":{"value":"`+made+`"},"B":{"value":"`+imported+`"}`)),
+		"base64 in a URL":      "/cb?state=x" + base64.RawURLEncoding.EncodeToString([]byte("???>>> "+made+" "+imported)),
+		"wrapped in a log":     regexp.MustCompile(`.{1,76}`).ReplaceAllString(b64(strings.Repeat("-", 40)+" "+made+"\n"+strings.Repeat("-", 30)+" "+imported), "10:00Z $0\r\n"),
 	} {
-		if got, err := Find(strings.NewReader(text), []string{pattern}); err != nil || !slices.Equal(got, []string{made, imported}) {
+		if got, err := keysIn(text); err != nil || !slices.Equal(got, []string{made, imported}) {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
 	}
@@ -110,7 +138,7 @@ func TestAReportWithoutItsSecretsIsRefused(t *testing.T) {
 		`{"runs":[{"tool":{"driver":{"name":"Trivy"}},"results":[{"ruleId":"partner","message":{"text":"Artifact: a.yml\nType: \nSecret Partner\nSeverity: HIGH\nMatch: key = ***********"},` +
 			`"locations":[{"physicalLocation":{"artifactLocation":{"uri":"a.yml"},"region":{"startLine":3}},"message":{"text":"a.yml"}}]}]}]}`,
 	} {
-		if got, err := Find(strings.NewReader(text), []string{pattern}); err == nil || !strings.Contains(err.Error(), "it hides 1 of its secrets") {
+		if got, err := keysIn(text); err == nil || !strings.Contains(err.Error(), "it hides 1 of its secrets") {
 			t.Errorf("%s: %q, %v", text, got, err)
 		}
 	}
@@ -122,7 +150,7 @@ func TestAReportWithoutItsSecretsIsRefused(t *testing.T) {
 		`{"incidents":[{"occurrences":[{"match":"` + made + `"},{"mat`,
 		`{"DetectorName":"x","Raw":"` + made + `"}` + "\n" + `{"DetectorNa`,
 	} {
-		if got, err := Find(strings.NewReader(text), []string{pattern}); err == nil || !strings.Contains(err.Error(), "cut off or damaged") {
+		if got, err := keysIn(text); err == nil || !strings.Contains(err.Error(), "cut off or damaged") {
 			t.Errorf("%s: %q, %v", text, got, err)
 		}
 	}
@@ -131,23 +159,24 @@ func TestAReportWithoutItsSecretsIsRefused(t *testing.T) {
 		`{"msg":"` + made + `","match":"/v1/***"}`,
 		`{"runs":[{"results":[{"snippet":{"text":"/*** keys ***/ api_key='` + made + `'"}}]}]}`,
 	} {
-		if got, err := Find(strings.NewReader(text), []string{pattern}); err != nil || len(got) != 1 {
+		if got, err := keysIn(text); err != nil || len(got) != 1 {
 			t.Errorf("%s: %q, %v", text, got, err)
 		}
 	}
 }
 
-// TestManyTextsThatMayBeKeysAreNotLeftOut checks that the error then has the command that ends only the
-// keys of the engine.
-func TestManyTextsThatMayBeKeysAreNotLeftOut(t *testing.T) {
+// TestOfTooManyStringsTheNamedOnesAreLeft checks that the keys of the engine are all found then, and that
+// the caller learns what is missing.
+func TestOfTooManyStringsTheNamedOnesAreLeft(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
-	log.WriteString("key_Exam9leKey1d_0123456789\n")
-	for i := range MaxTokens {
-		_, _ = fmt.Fprintf(&log, "GET /?session_token=a-long-session-%d\n", i)
+	for i := range 20 {
+		_, _ = fmt.Fprintf(&log, "GET /orders a-long-request-id-%d\n", i)
 	}
-	if got, err := Find(strings.NewReader(log.String()), []string{pattern}); err == nil || !strings.Contains(err.Error(), "grep -Eo '"+pattern+"' FILE | apikeys incident open") {
-		t.Errorf("%d keys, %v", len(got), err)
+	log.WriteString("k key_Exam9leKey1d_0123456789\nx X-Api-Key: imported-number-one\nGLOBEX=imported-number-two\n")
+	got, err := find(strings.NewReader(log.String()), []string{pattern}, maxReport, 10)
+	if err != nil || !got.Partial || len(got.Keys) != 1 || !slices.Equal(got.Others, []string{"imported-number-one", "imported-number-two"}) {
+		t.Errorf("%+v, %v", got, err)
 	}
 }
 
@@ -181,25 +210,23 @@ func TestAFileThatCannotBeReadIsNotClean(t *testing.T) {
 		whole[:len(whole)-10]: "cut off or damaged", whole[:5]: "cut off or damaged",
 		whole[:len(whole)-6] + "123456": "cut off or damaged", whole[:12] + "\xFF\xFF\xFF\xFF" + whole[16:]: "cut off or damaged",
 	} {
-		if got, err := Find(strings.NewReader(text), []string{pattern}); err == nil || !strings.Contains(err.Error(), want) || len(got) > 0 {
+		if got, err := keysIn(text); err == nil || !strings.Contains(err.Error(), want) || len(got) > 0 {
 			t.Errorf("%q: %q, %v, want %s", text[:4], got, err, want)
 		}
 	}
 }
 
-// TestALongLogOfObjectsIsSearched checks that only a report has to be short enough to be read as a
-// whole.
-func TestALongLogOfObjectsIsSearched(t *testing.T) {
+// TestALongFileOfObjectsIsSearched has files that are too long to be checked as a report.
+func TestALongFileOfObjectsIsSearched(t *testing.T) {
 	t.Parallel()
 	const token = "key_Exam9leKey1d_0123456789"
-	for text, want := range map[string]string{
-		strings.Repeat("{\"msg\":\"x\"}\n", 100) + "{\"key\":\"" + token + "\"}": token,
-		strings.Repeat("{\"Raw\":\"imported-0123456789\"}\n", 100):               "imported-0123456789",
-		"[" + strings.Repeat("{\"Secret\":\"x\"},", 100) + "{}]":                 "",
+	for _, text := range []string{
+		strings.Repeat("{\"msg\":\"x\"}\n", 100) + `{"key":"` + token + `","Raw":"imported-0123456789"}`,
+		`[{"Raw":"imported-0123456789"},` + strings.Repeat(`{"Secret":"x"},`, 100) + `{"k":"` + token + `"}]`,
 	} {
-		got, err := find(strings.NewReader(text), []string{pattern}, 500)
-		if strings.Join(got, " ") != want || (err == nil) != (want != "") {
-			t.Errorf("%.20s: %q, %v, want %q", text, got, err, want)
+		got, err := find(strings.NewReader(text), []string{pattern}, 500, MaxOthers)
+		if err != nil || !slices.Equal(got.Keys, []string{token}) || !slices.Contains(got.Others, "imported-0123456789") {
+			t.Errorf("%.20s: %v, %v", text, got, err)
 		}
 	}
 }
@@ -220,8 +247,8 @@ func TestNoKeyIsCutInALongLog(t *testing.T) {
 	const token = "key_Exam9leKey1d_0123456789"
 	for _, at := range []int{1<<20 - 10, 1 << 20, 2<<20 - maxToken - 5, 3 << 20} {
 		log := io.MultiReader(strings.NewReader(strings.Repeat(".", at)+" "+token+" "), strings.NewReader(strings.Repeat(".", 1<<20)))
-		if got, err := Find(log, []string{pattern}); err != nil || !slices.Equal(got, []string{token}) {
-			t.Errorf("at %d: %q, %v", at, got, err)
+		if got, err := Find(log, []string{pattern}); err != nil || !slices.Equal(got.Keys, []string{token}) {
+			t.Errorf("at %d: %v, %v", at, got, err)
 		}
 	}
 }
@@ -230,7 +257,7 @@ func FuzzFind(f *testing.F) {
 	f.Add(`[{"Secret":"x"}]`)
 	f.Add("\xef\xbb\xbf{")
 	f.Fuzz(func(t *testing.T, text string) {
-		got, err := Find(strings.NewReader(text), []string{pattern})
+		got, err := keysIn(text)
 		if err == nil && len(got) > MaxTokens {
 			t.Errorf("%d keys were found", len(got))
 		}

@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,10 +16,9 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/imports"
 )
 
-// report collects the secrets in the report of a scanner: gitleaks in JSON, CSV or SARIF, TruffleHog, ggshield,
+// report finds out whether the report of a scanner has its secrets: gitleaks in JSON, CSV or SARIF, TruffleHog, ggshield,
 // GitHub's alerts, also several pages of them, and others with similar names.
 type report struct {
-	secrets *set
 	// hidden is the number of findings without their secret.
 	hidden int
 	// snippets is the number of snippets so far.
@@ -28,18 +26,17 @@ type report struct {
 }
 
 var (
-	// secretName matches the names of fields that have nothing but a secret. The text of a SARIF snippet
-	// is one, too, or the line that it is in.
-	secretName = regexp.MustCompile(`(?i)(key|token|secret|password|credential|^raw|^rawv2|snippet\.text|snippet\.matching|source_code_extract)$`)
 	// secretColumn matches the header of a CSV report.
 	secretColumn = regexp.MustCompile(`(?i)^\x{FEFF}?([\w "]+[,;\t])*"?secret"?[,;\t\r\n]`)
 	// needsWhole matches reports, of which a part would look complete. A log may end anywhere.
 	needsWhole = regexp.MustCompile(`^\x{FEFF}?\s*\[[\s\[]*\{\s*"|"(snippet|occurrences|\w*source_code_extract|` + strings.Join(findingNames, "|") + `)"\s*:|` + secretColumn.String())
+	// blankLine matches a line of nothing but white space, which is no row of a table.
+	blankLine = regexp.MustCompile(`(?m)^[ \t]+\r?$`)
 	// findingNames are fields of which a finding has one.
 	findingNames = []string{"RuleID", "secret_type", "DetectorName"}
 )
 
-// read adds the secrets in data. It reports whether all of data is a report.
+// read counts the hidden secrets in data. It reports whether all of data is a report.
 func (r *report) read(data []byte) bool {
 	data = bytes.TrimPrefix(data, []byte(byteOrderMark))
 	if !bytes.Contains(data, []byte("\n")) { // Excel for Mac can end lines by carriage returns
@@ -59,7 +56,7 @@ func (r *report) read(data []byte) bool {
 }
 
 func (r *report) readTable(data []byte) bool {
-	table := csv.NewReader(bytes.NewReader(data))
+	table := csv.NewReader(bytes.NewReader(blankLine.ReplaceAll(data, nil)))
 	header, _, _ := bytes.Cut(data, []byte("\n"))
 	if i := bytes.IndexAny(header, ",;\t"); i >= 0 {
 		table.Comma = rune(header[i])
@@ -78,7 +75,7 @@ func (r *report) readTable(data []byte) bool {
 	return errors.Is(err, io.EOF)
 }
 
-// value adds the secrets in a value of JSON. name is that of its field.
+// value counts the hidden secrets in a value of JSON. name is that of its field.
 func (r *report) value(name string, value any) {
 	switch v := value.(type) {
 	case []any:
@@ -96,28 +93,12 @@ func (r *report) value(name string, value any) {
 			r.snippets++
 		}
 		before := r.snippets
-		for _, field := range slices.Sorted(maps.Keys(v)) {
-			inner := field
-			switch {
-			case name == "snippet":
-				inner = "snippet." + field
-			case strings.EqualFold(field, "match") && v["Secret"] == nil: // otherwise it is the line with the secret
-				inner = "secret"
-			}
-			r.value(inner, v[field])
+		for field, inner := range v {
+			r.value(field, inner)
 		}
 		if v["ruleId"] != nil && v["locations"] != nil && r.snippets == before { // a result in SARIF says only where the secret is
 			r.hidden++
 		}
-	case string:
-		text := strings.TrimSpace(v)
-		switch isSecret := secretName.MatchString(name); {
-		case isSecret && strings.ContainsAny(text, " \t\r\n"):
-			matchWords([]byte(text), r.secrets)
-		case isSecret && !imports.IsMasked(text):
-			r.secrets.add(text)
-		}
-		matchNamed([]byte(text), r.secrets)
 	}
 }
 
@@ -129,8 +110,8 @@ func hidesSecret(finding map[string]any) bool {
 		}
 	}
 	if text, ok := finding["text"].(string); ok { // lines of a file, which can also have such characters beside a secret
-		words := newSet()
-		matchWords([]byte(text), words)
+		words := newSet(MaxTokens)
+		matchWords(text, words)
 		return imports.IsMasked(text) && !slices.ContainsFunc(words.all, func(word string) bool { return !imports.IsMasked(word) })
 	}
 	return finding["secret_type"] != nil

@@ -6,13 +6,10 @@ import (
 	"cmp"
 	"context"
 	"flag"
-	"fmt"
-	"os"
 	"strings"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/leaks"
 )
 
 // incidentWish says what to do about a leak.
@@ -36,7 +33,7 @@ func incidentOpenCommand() *Command {
 `,
 		options: func(flags *flag.FlagSet) {
 			flags.StringVar(&wish.from, "from", "",
-				"A file with the leaked keys: a log (.gz is also accepted), the alerts of GitHub's secret scanning, or a report of gitleaks or TruffleHog.")
+				"A text file with the leaked keys, also in base64 or compressed by gzip: a log, a manifest, a HAR file, or the report of a secret scanner.")
 			flags.StringVar(&wish.id, "id", "", "Id of the incident. The default is leak- and the time.")
 			flags.StringVar(&wish.mode, "mode", "replace", "replace ends the keys at once and creates new ones, end creates none, rotate accepts "+
 				"the old ones for -overlap-period, decide changes nothing yet. The default is replace.")
@@ -54,27 +51,28 @@ func openIncident(ctx context.Context, s *session, wish *incidentWish) error {
 		return wrong("-mode must be replace, end, rotate or decide, got %q", wish.mode)
 	}
 	id := cmp.Or(wish.id, "leak-"+s.Now().UTC().Format("20060102-150405"))
-	fields, err := agreeOnIncident(ctx, s, wish, id)
+	keys, err := readLeaked(ctx, s, wish.from, id)
+	if err != nil {
+		return unsure(err, "Nothing was changed.")
+	}
+	fields, err := agreeOnIncident(ctx, s, wish, id, keys)
 	if err != nil {
 		return unsure(err, "Nothing was changed.")
 	}
 	if fields == nil {
-		return nil
+		return keys.incomplete
 	}
 	if _, err := s.engine.WriteIncident(ctx, id, fields); err != nil {
 		return unsure(err, "It is not known whether the incident was opened. This shows its progress: %s", s.commands.Apikeys("incident", "show", id))
 	}
-	return showIncident(ctx, s, id, false)
+	return cmp.Or(showIncident(ctx, s, id, false), keys.incomplete)
 }
 
 // agreeOnIncident prints what an incident would do and asks whether to open it. It returns
 // the fields to open it with, or nil if there is nothing to do. It changes nothing.
-func agreeOnIncident(ctx context.Context, s *session, wish *incidentWish, id string) (fields map[string]any, err error) {
-	tokens, err := leakedTokens(ctx, s, wish.from)
-	if err != nil {
-		return nil, err
-	}
-	fields = map[string]any{"tokens": tokens, "mode": wish.mode, "reason": wish.reason, "reference": wish.reference}
+func agreeOnIncident(ctx context.Context, s *session, wish *incidentWish, id string, keys *leaked) (map[string]any, error) {
+	fields := keys.fields()
+	fields["mode"], fields["reason"], fields["reference"] = wish.mode, wish.reason, wish.reference
 	if wish.overlap.set {
 		fields["overlap_period"] = int(wish.overlap.Seconds())
 	}
@@ -112,52 +110,6 @@ var questions = map[string]string{
 	"rotate": "Create new keys, and accept the old ones for the overlap?", "decide": "Record the incident without changing the keys?",
 }
 
-// leakedTokens returns the keys that have leaked, from a file or as they are typed.
-func leakedTokens(ctx context.Context, s *session, file string) ([]string, error) {
-	if file == "" {
-		s.Note("Paste the leaked key, and end with a line break:")
-		return leaks.ReadOne(ctx, s.In, s.Err)
-	}
-	patterns, err := patternsOf(ctx, s)
-	if err != nil {
-		return nil, err
-	}
-	in, err := os.Open(file) //nolint:gosec // the user has named the file
-	if err != nil {
-		return nil, fmt.Errorf("-from: %w", err)
-	}
-	defer func() { _ = in.Close() }()
-	tokens, err := leaks.Find(until(ctx, in), patterns)
-	if err != nil {
-		return nil, fmt.Errorf("-from %s: %w", file, err)
-	}
-	if len(tokens) == 0 {
-		return nil, fmt.Errorf("-from %s: there is no API key in it. Imported keys can have any form, and are found only behind a name such as api_key, "+
-			"or alone in a line: give them on the standard input, one on each line, without -from", file)
-	}
-	s.Note("%s found.", plural(len(tokens), "possible key"))
-	return tokens, nil
-}
-
-// patternsOf returns the regular expressions that find the keys of the mount's roles.
-func patternsOf(ctx context.Context, s *session) ([]string, error) {
-	names, err := s.engine.Roles(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var patterns []string
-	for _, name := range names {
-		r, err := s.engine.Role(ctx, name)
-		if err != nil && !engine.IsMissing(err) {
-			return nil, err
-		}
-		if err == nil && r.Pattern != "" {
-			patterns = append(patterns, r.Pattern)
-		}
-	}
-	return patterns, nil
-}
-
 func showAffected(c *console.Console, all []engine.Affected) {
 	c.Rows("Key", "Versions", "Last used", "Affected client").WriteAll(len(all), func(i int) []string {
 		a := &all[i]
@@ -175,6 +127,9 @@ func showAffected(c *console.Console, all []engine.Affected) {
 	for _, a := range all {
 		if a.NoSuccessor != "" {
 			c.Note("%s would get no new version: %s", a.Name, engine.ShownText(a.NoSuccessor))
+		}
+		for _, text := range reachTexts(a.Name, a.Reach) {
+			c.Tell(text)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/advice"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 const (
@@ -164,10 +165,28 @@ func showKeysOf(s *session, i *engine.Incident) {
 	}
 	s.Say("")
 	s.Rows("Key", "Versions", "They are", "New version").Write(rows)
+	for _, k := range i.Affected {
+		for _, text := range reachTexts(cmp.Or(k.Name, k.KeyID), k.Reach) {
+			s.Tell(text)
+		}
+	}
 	if more := i.Keys - len(i.Affected); more > 0 {
 		s.Tell(fmt.Sprintf("... and %d more. This shows all:", more))
 		s.Say("    %s", console.Plain(s.commands.Apikeys("incident", "show", i.ID, "-all")))
 	}
+}
+
+// reachTexts says what an incident does to a key beyond the API keys that were given.
+func reachTexts(name string, r response.Reach) (texts []string) {
+	if len(r.Exchanged) > 0 {
+		texts = append(texts, fmt.Sprintf("%s: version %s was issued for the leaked key at rotate-self, to the customer or to an attacker, and ends with it.",
+			name, numbers(r.Exchanged)))
+	}
+	if len(r.Secondary) > 0 {
+		texts = append(texts, fmt.Sprintf("%s: the new key also replaces the secondary imported version %s, whose overlap ends at %s UTC.",
+			name, numbers(r.Secondary), console.Date(r.SecondaryEnds)))
+	}
+	return texts
 }
 
 func numbers(all []int) string {

@@ -9,15 +9,15 @@ import (
 	"testing"
 )
 
-// TestALogWithoutKeysIsNotCalledClean checks that nobody takes a log for clean in which there may be
-// imported keys.
+// TestALogWithoutKeysIsNotCalledClean checks that a log without a key of the mount is an error.
 func TestALogWithoutKeysIsNotCalledClean(t *testing.T) {
-	vault(t, map[string]any{"list roles": object{"keys": []string{"partner"}}, "roles/partner": object{"scan_pattern": `key_[0-9A-Za-z]{12}\b`}})
+	vault(t, map[string]any{"list roles": object{"keys": []string{"partner"}}, "roles/partner": object{"scan_pattern": `key_[0-9A-Za-z]{12}\b`},
+		"incidents/log": object{"sha256_found": []int{}, "has_imports": true}})
 	log := filepath.Join(t.TempDir(), "app.log")
 	if err := os.WriteFile(log, []byte("GET /legacy-0123456789 200\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code, _, errs := typed("incident open -from="+log, ""); code != exitFailed || !strings.Contains(errs, "Imported keys can have any form, and are found only behind") {
+	if code, _, errs := typed("incident open -id=log -from="+log, ""); code != exitFailed || !strings.Contains(errs, "no API key of this mount was found") {
 		t.Errorf("exit %d, %s", code, errs)
 	}
 }
