@@ -2,7 +2,7 @@
 
 // Package devserver runs the engine inside the calling process, in memory, behind Vault's HTTP
 // API for one mount. It is for tests, demonstrations and first steps, and listens on
-// 127.0.0.1 only:
+// 127.0.0.1 by default:
 //
 //	srv, err := devserver.Start(ctx, devserver.Options{Mount: "apikeys"})
 //	if err != nil {
@@ -22,6 +22,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"strings"
 	"time"
@@ -39,7 +40,9 @@ const leaseTTL = 768 * time.Hour
 type Options struct {
 	// Mount is the path of the engine, apikeys by default.
 	Mount string
-	// Port is the port on 127.0.0.1. If it is 0, the system chooses a free one.
+	// Listen is the IP address of the server, 127.0.0.1 by default.
+	Listen netip.Addr
+	// Port is its port. If it is 0, the system chooses a free one.
 	Port int
 	// Logger gets the engine's log. Without one, nothing is logged.
 	Logger hclog.Logger
@@ -47,7 +50,7 @@ type Options struct {
 
 // Server is a running engine.
 type Server struct {
-	Addr  string // http://127.0.0.1:port
+	Addr  string // such as http://127.0.0.1:8200
 	Token string // the only token, which may do everything
 
 	mount   string
@@ -61,7 +64,9 @@ type Server struct {
 
 // Start starts an empty engine, which runs until ctx ends or Close is called.
 func Start(ctx context.Context, opts Options) (*Server, error) {
-	listener, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(opts.Port)))
+	loopback := netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	host := cmp.Or(opts.Listen, loopback)
+	listener, err := net.Listen("tcp", net.JoinHostPort(host.String(), strconv.Itoa(opts.Port)))
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +75,11 @@ func Start(ctx context.Context, opts Options) (*Server, error) {
 		_ = listener.Close()
 		return nil, err
 	}
-	s.Addr, s.stopped = "http://"+listener.Addr().String(), make(chan struct{})
+	if host.IsUnspecified() { // clients cannot connect to that
+		host = loopback
+	}
+	_, port, _ := net.SplitHostPort(listener.Addr().String())
+	s.Addr, s.stopped = "http://"+net.JoinHostPort(host.String(), port), make(chan struct{})
 	ctx, s.stop = context.WithCancel(ctx)
 	web := &http.Server{Handler: s, ReadHeaderTimeout: time.Minute}
 	go func() { _ = web.Serve(listener) }() // ends when web is closed

@@ -50,15 +50,20 @@ type Gateway struct {
 
 	reloading   sync.Mutex
 	paths       []string
+	dev         *Dev   // nil except in `apikeys dev`
 	seen, acted string // the result of lookOf when the files were last read, and at the last reload
 }
 
 // New returns a gateway with the configuration in paths. It does no network I/O.
-func New(paths []string, logs *Logs) (*Gateway, error) {
+func New(paths []string, logs *Logs) (*Gateway, error) { return open(paths, logs, nil) }
+
+// open is New. dev is nil except in `apikeys dev`.
+func open(paths []string, logs *Logs, dev *Dev) (*Gateway, error) {
 	config, sources, err := load(paths...)
 	if err != nil {
 		return nil, err
 	}
+	dev.apply(&config)
 	read, err := readFiles(sources, config.Static.Listeners)
 	if err != nil {
 		return nil, err
@@ -67,7 +72,7 @@ func New(paths []string, logs *Logs) (*Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	g.paths = paths
+	g.paths, g.dev = paths, dev
 	g.acted = lookOf(read, nil)
 	if err := g.connect(); err != nil {
 		return nil, err
@@ -162,6 +167,7 @@ func (g *Gateway) reload(f files, err error) error {
 		config, err = parse(f.config)
 	}
 	if err == nil {
+		g.dev.apply(&config)
 		err = keepsRoutes(g.policy.Load().Policy, config.Policy, f.config)
 	}
 	var served listenerFiles

@@ -67,7 +67,8 @@ class ApiKeyMiddleware:
 
 def _of_scope(scope: _Message) -> Request:
     # The path as it was sent shows the gateway all that the application may take it for, unless it was rewritten.
-    raw: bytes = (scope.get("raw_path") or b"").partition(b"?")[0]
+    raw: Union[bytes, str] = scope.get("raw_path") or b""  # for WebSockets, uvicorn 0.17 has a str
+    raw = (raw.encode() if isinstance(raw, str) else raw).partition(b"?")[0]
     path = quote(raw, _IN_PATHS + "%") if unquote(raw) == scope["path"] else quote(scope["path"], _IN_PATHS)
     fields = [(name.decode("latin-1").lower(), value.decode("latin-1")) for name, value in scope["headers"]]
     client = scope.get("client")  # behind a proxy, it can be (None, 0)
