@@ -31,6 +31,10 @@ PLUGIN_DIR ?= $(PREFIX)/lib/vault/plugins
 # What `make dist` builds for.
 TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 
+# The name of the image, and what it is built for: by default this machine's architecture.
+IMAGE         ?= apikeys
+ARCHITECTURES ?=
+
 # Everything but the end-to-end tests, which need a server.
 UNIT = $$(go list ./... | grep -v '^$(MODULE)/e2e')
 # The race detector needs a C compiler. CI has one; without one, the tests run and say so.
@@ -99,6 +103,19 @@ endif
 dist: version ## Make a release in dist/release/: archives, Debian packages, SBOMs, checksums
 	@VERSION='$(VERSION)' scripts/dist.sh $(TARGETS)
 
+.PHONY: sdks
+sdks: version ## Only the packages of the SDKs, from the last commit, in dist/sdks/
+	@rm -rf dist/sdks && mkdir -p dist/sdks
+	@VERSION="$(or $(VERSION),v$$(node -p 'require("./sdk/typescript/package.json").version'))" scripts/sdks.sh dist/sdks && ls dist/sdks
+
+.PHONY: image
+image: version ## Build the container image IMAGE (apikeys); for both: make image ARCHITECTURES='amd64 arm64'
+	@VERSION='$(VERSION)' COMMIT='$(COMMIT)' scripts/image.sh build '$(IMAGE)' $(ARCHITECTURES)
+
+.PHONY: image-test
+image-test: packages ## Build the image with buildah, and run the gateway and the plugin from it; as root
+	APIKEYS_E2E_REQUIRE=1 go test $(NO_VET) -v -count=1 -timeout 10m ./e2e/image
+
 .PHONY: dev
 dev: ## Leave a dev Vault running with the engine at apikeys/, and say what to type next
 	@scripts/dev.sh start
@@ -114,7 +131,7 @@ dev-stop: ## Stop the dev Vault
 # `make test` compiles everything once and keeps long tests short. With FULL=1, as in CI, it runs the unit tests at
 # full length and with the race detector, and `make test-all` does not run them again.
 .PHONY: test
-test: $(if $(FULL),unit,test-short) ## Unit tests, with crashes, the tutorial and the SDKs: up to 10 minutes
+test: test-packages $(if $(FULL),unit,test-short) ## Unit tests, with crashes, the tutorial and the SDKs: up to 10 minutes
 	@$(MAKE) -j2 SIDE_BY_SIDE=1 embedded clients-test
 	@echo 'PASS: make test'
 
@@ -122,10 +139,12 @@ test: $(if $(FULL),unit,test-short) ## Unit tests, with crashes, the tutorial an
 test-all: packages fmt-check vet docs-check lint clients-lint $(if $(FULL),,unit) e2e vuln ## All else that CI does: linters, docs, full unit tests with the race detector, a real Vault, known vulnerabilities
 	@echo 'PASS: make test-all'
 
-# As root on Debian it installs what is missing; else it says what is.
-.PHONY: packages
+# As root on Debian they install what is missing; else they name the packages.
+.PHONY: packages test-packages
 packages:
 	@scripts/packages.sh
+test-packages:
+	@scripts/packages.sh test || echo 'The packages could not be installed: tests that need them say SKIP.' >&2
 
 .PHONY: test-short
 test-short: optional ## The inner loop: unit tests, with the long ones in a small size
@@ -181,7 +200,7 @@ e2e-waiting:
 
 .PHONY: e2e-rest
 e2e-rest:
-	@$(TEST_E2E) -skip '$(EMBEDDED)' $$(go list ./e2e/... | grep -vE "/($$(tr ' ' '|' <<<'$(E2E_WAITING:./%=%)'))\$$")
+	@$(TEST_E2E) -skip '$(EMBEDDED)' $$(go list ./e2e/... | grep -vE "/(e2e/image|$$(tr ' ' '|' <<<'$(E2E_WAITING:./%=%)'))\$$")
 
 .PHONY: fmt
 fmt: ## Format the sources
@@ -197,8 +216,9 @@ vet:
 	go vet ./...
 
 .PHONY: lint
-lint: ## golangci-lint, after a check of its configuration
+lint: ## golangci-lint, after a check of its configuration; actionlint for the workflows
 	@tools=$$(scripts/tools.sh) && set -x && "$$tools/golangci-lint" config verify && "$$tools/golangci-lint" run ./...
+	@tools=$$(scripts/tools.sh workflows) && set -x && "$$tools/actionlint" -shellcheck= -pyflakes= .github/workflows/*.yml
 
 .PHONY: vuln
 vuln: ## govulncheck; says SKIP where its database is out of reach

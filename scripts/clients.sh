@@ -22,8 +22,8 @@ for candidate in python3 /usr/bin/python3; do
 	fi
 done
 missing=()
-[ -n "$python" ] || missing+=("a Python with setuptools, requests and httpx")
-command -v npm >/dev/null || missing+=("Node with npm")
+[ -n "$python" ] || missing+=("Python with setuptools, requests and httpx (on Debian: python3-setuptools python3-requests python3-httpx)")
+command -v npm >/dev/null || missing+=("Node with npm (on Debian: nodejs npm)")
 if [ ${#missing[@]} -gt 0 ]; then
 	printf 'SKIP the SDKs for Python and TypeScript: there is no %s\n' "${missing[@]}" >&2
 	[ "${APIKEYS_E2E_REQUIRE:-}" = 1 ] && exit 1

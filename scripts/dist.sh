@@ -36,18 +36,6 @@ umask 022
 rm -rf "$out" "$work"
 mkdir -p "$out" "$work"
 
-# licences COMMAND prints the licences of all modules that are linked into it, for
-# the platform of GOOS and GOARCH. That of golang.org/x is the one of Go itself.
-licences() {
-	local dir file
-	go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}}{{end}}{{end}}' "./cmd/$1" | sort -u |
-		while read -r module version dir; do
-			for file in "$dir"/{LICEN[CS]E,NOTICE,COPYING}*; do
-				[ ! -f "$file" ] || printf '== %s %s: %s\n\n%s\n\n' "$module" "$version" "${file##*/}" "$(cat "$file")"
-			done
-		done
-}
-
 # archive FORMAT NAME FILE... packs the files into a folder of that name. git
 # gives them the time of the commit and no owner.
 archive() {
@@ -117,7 +105,7 @@ for target in "$@"; do
 	for command in apikeys "$plugin"; do
 		name=${command}_${VERSION#v}_${GOOS}_$GOARCH
 		mkdir "$bin/$command.d"
-		licences "$command" >"$bin/$command.d/THIRD-PARTY-LICENSES"
+		scripts/licences.sh "$command" >"$bin/$command.d/THIRD-PARTY-LICENSES"
 		archive "$format" "$name" "$bin/$command$suffix" "$bin/$command.d/THIRD-PARTY-LICENSES"
 		"$tools/cyclonedx-gomod" bin -json -std -noserial -notimestamp -version "$VERSION" -output "$out/$name.cdx.json" "$bin/$command$suffix" 2>/dev/null
 	done

@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: MPL-2.0
 #
-#   scripts/tools.sh           the linters: golangci-lint, govulncheck
-#   scripts/tools.sh release   what `make dist` needs: cyclonedx-gomod
+#   scripts/tools.sh             the linters: golangci-lint, govulncheck
+#   scripts/tools.sh workflows   actionlint, for .github/workflows
+#   scripts/tools.sh release     what `make dist` needs: cyclonedx-gomod
 #
 # Prints the folder of these tools, after building them there if they are not:
-# from the module scripts/tools or scripts/release, whose go.mod pins their
-# versions. On 2 cores that takes about 2 minutes, or 1 for the latter. The
+# from the module of that name in scripts/, whose go.mod pins their
+# versions. On 2 cores that takes up to 2 minutes. The
 # folder's name is made of that file and of Go's version, so a change of either
 # builds them anew. APIKEYS_CACHE moves the cache out of .cache/.
 set -euo pipefail

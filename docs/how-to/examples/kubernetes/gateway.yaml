@@ -1,5 +1,6 @@
 # Two gateways for the proxies of a cluster. Each pod keeps its name and its volume, so that it can
-# restart while Vault is down. Replace the image, the addresses and the routes with yours.
+# restart while Vault is down. The image is that of `make image` or of a release. Replace its registry,
+# the addresses and the routes with yours.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -13,6 +14,7 @@ data:
         token_file = "/var/run/secrets/vault/token"
       }
     }
+    # Its name is that of the pod, which a StatefulSet keeps: apikeys-gateway-0 and -1.
     verifier {
       source     = "eu-west"
       cache_file = "/var/lib/apikeys/gateway.cache"
@@ -62,7 +64,7 @@ spec:
     spec:
       serviceAccountName: apikeys-gateway
       automountServiceAccountToken: false
-      # Longer than drain_delay and drain_timeout together.
+      # Longer than drain_delay, drain_timeout and 5 seconds for the last report of uses.
       terminationGracePeriodSeconds: 45
       securityContext:
         runAsNonRoot: true
@@ -73,8 +75,8 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
       containers:
         - name: gateway
-          image: registry.example.com/apikeys:v1.0.0
-          command: ["apikeys", "gateway", "-config=/etc/apikeys/gateway.hcl"]
+          image: registry.example.com/apikeys:v0.2.0
+          args: ["gateway", "-config=/etc/apikeys/gateway.hcl"]
           readinessProbe:
             httpGet: { path: /-/ready, port: 9182 }
           livenessProbe:
