@@ -132,6 +132,8 @@ func decodePairs(v any) (any, error) {
 			return textsOf(object)
 		}
 		return pairsOf(splitPairs(text))
+	case []string: // a parameter that a query repeats
+		return pairsOf(m)
 	case []any:
 		items := make([]string, 0, len(m))
 		for _, item := range m {
