@@ -103,3 +103,13 @@ func basicUser(credentials string) (string, error) {
 	}
 	return user, nil
 }
+
+// isJWT reports whether credentials are a JSON Web Token: a header in base64url, which begins
+// with {", and two more parts if it is signed, or four if it is encrypted (RFC 7519).
+func isJWT(credentials string) bool {
+	if !strings.HasPrefix(credentials, "eyJ") {
+		return false
+	}
+	dots := strings.Count(credentials, ".")
+	return dots == 2 || dots == 4
+}

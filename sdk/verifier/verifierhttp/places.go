@@ -3,6 +3,7 @@
 package verifierhttp
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -144,10 +145,13 @@ func NewPlaces(p Places) (Places, error) {
 // not written as its scheme requires, the error is ErrNoBearer for a bearer token and
 // ErrCredentials for other schemes.
 //
+// A JWT in Authorization counts as a key only if no other place has one: beside an API
+// key, it is the token of a user, which the API checks itself.
+//
 // The query of the URL is read only if p.Query names a parameter. If it is not
 // well-formed, the error is ErrQuery.
 func (p Places) Find(h Headers, rawQuery string) (string, error) {
-	var found string
+	var found, jwt string
 	if p.looksIntoAuthorization() {
 		values := h.Values(authorization)
 		if len(values) > 1 {
@@ -161,7 +165,9 @@ func (p Places) Find(h Headers, rawQuery string) (string, error) {
 			if err != nil {
 				return "", err
 			}
-			found = key
+			if found = key; isJWT(key) {
+				found, jwt = "", key
+			}
 		}
 	}
 	for _, field := range p.Fields {
@@ -188,7 +194,7 @@ func (p Places) Find(h Headers, rawQuery string) (string, error) {
 			found = keys[0]
 		}
 	}
-	if found == "" {
+	if found = cmp.Or(found, jwt); found == "" {
 		return "", ErrNoKey
 	}
 	return found, nil

@@ -144,7 +144,7 @@ func (p *policy) accept(d *decision, r *authv3.AttributeContext_HttpRequest) *au
 		for _, field := range p.Places.Fields {
 			remove[strings.ToLower(field)] = true
 		}
-		if p.presentsInAuthorization(headersOf(r)) {
+		if p.presentsInAuthorization(r) {
 			remove["authorization"] = true
 		}
 		if p.Places.Query != "" {
@@ -163,9 +163,13 @@ func (p *policy) accept(d *decision, r *authv3.AttributeContext_HttpRequest) *au
 
 // presentsInAuthorization reports whether Authorization has credentials of a scheme
 // that keys use, even if they are not well-formed, as may happen on a public route. It
-// returns false for other schemes, which the upstream may need.
-func (p *policy) presentsInAuthorization(h envoyHeaders) bool {
-	_, err := verifierhttp.Places{Bearer: p.Places.Bearer, Schemes: p.Places.Schemes}.Find(h, "")
+// returns false for other schemes, and for a user's token beside the key: the upstream may need them.
+func (p *policy) presentsInAuthorization(r *authv3.AttributeContext_HttpRequest) bool {
+	credentials, err := verifierhttp.Places{Bearer: p.Places.Bearer, Schemes: p.Places.Schemes}.Find(headersOf(r), "")
+	_, query, _ := strings.Cut(r.GetPath(), "?")
+	if key, failed := p.Places.Find(headersOf(r), query); failed == nil {
+		return key == credentials
+	}
 	return !errors.Is(err, verifierhttp.ErrNoKey)
 }
 

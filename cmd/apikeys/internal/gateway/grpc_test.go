@@ -93,6 +93,10 @@ func TestExtAuthz(t *testing.T) {
 			"public, basic stays", "GET", "/health", from, map[string]string{"authorization": "Basic x"}, codes.OK,
 			"", "x-api-key x-consumer-id x-consumer-name x-consumer-omitted x-consumer-scopes x-key-version", "",
 		},
+		{
+			"a user's token stays", "GET", "/health", from, map[string]string{"authorization": "Bearer eyJh.eyJz.c2ln", "x-api-key": goodKey}, codes.OK,
+			"", "x-api-key x-consumer-id x-consumer-name x-consumer-omitted x-consumer-scopes x-key-version", "",
+		},
 		{"bound", "GET", "/v1/orders", from, map[string]string{"x-api-key": boundKey}, codes.OK, "x-consumer-id=Bound0000001&x-consumer-name=bound&x-consumer-scopes=orders:read rates&x-key-version=1", "x-api-key x-consumer-omitted", ""},
 		{"bound, behind a proxy", "GET", "/v1/orders", "192.0.2.1", map[string]string{"x-api-key": boundKey, "x-forwarded-for": "203.0.113.9,192.0.2.1"}, codes.OK, "x-consumer-id=Bound0000001&x-consumer-name=bound&x-consumer-scopes=orders:read rates&x-key-version=1", "x-api-key x-consumer-omitted", ""},
 		{"bound, spoofed", "GET", "/v1/orders", "198.51.100.1", map[string]string{"x-api-key": boundKey, "x-forwarded-for": from}, codes.PermissionDenied, "", "", ""},
