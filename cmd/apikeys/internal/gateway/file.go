@@ -17,6 +17,8 @@ import (
 	"github.com/hashicorp/hcl/v2/hclparse"
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/convert"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 )
@@ -170,6 +172,9 @@ func readSources(paths []string) ([]source, error) {
 		content, err := os.ReadFile(name) //nolint:gosec // the operator names the file
 		if err == nil && len(content) > maxFile {
 			err = fmt.Errorf("%s is larger than %d bytes", name, maxFile)
+		}
+		if err == nil { // PowerShell writes UTF-16, with a byte-order mark
+			content, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), content)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read the configuration: %w", err)
