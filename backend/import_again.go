@@ -45,6 +45,11 @@ func (c *call) sameAsImported(ctx context.Context, k *keyring.Key, result map[st
 		return err
 	}
 	now := k.Now(c.store.Now())
+	if digest == nil { // the item asks for any key of this name
+		v, _ := shownVersion(k)
+		result[fieldResult], result[fieldKeyID], result[fieldVersion], result[fieldState] = importUnchanged, k.ID, v.Number, v.StateAt(now).String()
+		return nil
+	}
 	version, state := importedVersion(k, *digest, now)
 	if state.Final() {
 		return badInput("import_key, import_sha256: the token of key %q is %s for good: leave it out of the import. If the key has no newer version, rotate it", k.Name, state)
@@ -82,11 +87,15 @@ func (c *call) plan(ctx context.Context, planned map[string]*keyring.Key, spec l
 		}
 		return false
 	}
-	if taken(*digest) {
+	var first keyring.Material
+	if digest != nil {
+		first.Digest = *digest
+	}
+	if digest != nil && taken(*digest) {
 		return lifecycle.ErrImported
 	}
 	k := keyring.Key{
-		Name: spec.Name, Role: spec.Role, Disabled: spec.Disabled, Imported: true, ImportDigest: digest, Scopes: spec.Scopes,
+		Name: spec.Name, Role: spec.Role, Disabled: spec.Disabled, Imported: digest != nil, ImportDigest: digest, Scopes: spec.Scopes,
 		BoundCIDRs: spec.BoundCIDRs, CustomMetadata: spec.CustomMetadata, ImportCreatedTime: spec.ImportCreatedTime, ExpireTime: spec.EndTime,
 	}
 	r, err := c.keeper.RoleOf(ctx, &k)
@@ -104,7 +113,7 @@ func (c *call) plan(ctx context.Context, planned map[string]*keyring.Key, spec l
 		}
 		k.BesideDigests, beside = append(k.BesideDigests, b.Digest), append(beside, keyring.Material{Digest: b.Digest})
 	}
-	planned[spec.Name] = keyring.Create(k, cause, r.Policy(), keyring.Material{Digest: *digest}, beside...)
+	planned[spec.Name] = keyring.Create(k, cause, r.Policy(), first, beside...)
 	return nil
 }
 

@@ -17,6 +17,8 @@ import (
 // maxBeside is how many tokens can be imported beside the active one.
 const maxBeside = 2
 
+const fieldImportPreviousEnds = "import_previous_expire_time"
+
 // importFields are the fields of a key that was made elsewhere.
 func importFields() fields {
 	return fields{
@@ -26,6 +28,8 @@ func importFields() fields {
 			"key. Do not use this for API keys of this mount: compromised ones would not be detected."),
 		fieldImportPrevious: secret(textsField("Up to 2 more API keys of the same client, such as a secondary key, or their SHA-256 with " +
 			"import_sha256. They are accepted until the overlap of the first rotation ends, and do not count towards max_accepted_versions.")),
+		fieldImportPreviousEnds: textsField("For each key in import_previous, in the same order: the RFC 3339 time at which it ends even " +
+			"without a rotation, or never."),
 		fieldImportCreated: textField("When the key was created in the other system, as an RFC 3339 time. It becomes the created_time of the key."),
 	}
 }
@@ -63,7 +67,10 @@ func (c *call) importedDigest() (*token.Digest, error) {
 
 // besideInput returns the tokens that are to be imported beside the active one.
 func (c *call) besideInput() ([]lifecycle.Import, error) {
-	given := c.list(fieldImportPrevious)
+	given, ends := c.list(fieldImportPrevious), c.list(fieldImportPreviousEnds)
+	if len(ends) > 0 && len(ends) != len(given) {
+		return nil, badInput("import_previous_expire_time must have one item for each of import_previous: %d, got %d", len(given), len(ends))
+	}
 	if len(given) == 0 {
 		return nil, nil
 	}
@@ -93,6 +100,12 @@ func (c *call) besideInput() ([]lifecycle.Import, error) {
 			return nil, badInput("import_previous: item %d is there twice: give each token of the client once", i+1)
 		}
 		seen = append(seen, beside[i].Digest)
+		if i < len(ends) && ends[i] != "never" {
+			var ok bool
+			if beside[i].ExpireTime, ok = parseTime(ends[i]); !ok {
+				return nil, badInput("import_previous_expire_time: item %d must be a time as in RFC 3339, such as 2027-01-31T00:00:00Z, or never", i+1)
+			}
+		}
 	}
 	return beside, nil
 }

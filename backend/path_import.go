@@ -15,7 +15,11 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
 )
 
-const importPattern = "import"
+const (
+	importPattern = "import"
+
+	fieldCreate = "create"
+)
 
 // The results of an item of an import.
 const (
@@ -31,8 +35,10 @@ func (b *Backend) pathImport() []*framework.Path {
 		DisplayAttrs: display("keys"),
 		Fields: fields{
 			fieldBatchInput: required(itemsField("The keys to import: at most 1000 maps. Each has name, role, and import_key or import_sha256. It " +
-				"can also have import_previous, import_created_time, scopes, bound_cidrs, custom_metadata, enabled and expire_time, as in " +
+				"can also have import_previous, import_previous_expire_time, import_created_time, scopes, bound_cidrs, custom_metadata, enabled and expire_time, as in " +
 				"keys/:name.")),
+			fieldCreate: boolField("Create a key for each item without import_key and import_sha256. The response does not have it: give it " +
+				"to its client with handover."),
 			fieldDryRun: boolField("Return the results without importing anything."),
 		},
 		Operations: map[logical.Operation]framework.OperationHandler{
@@ -184,10 +190,22 @@ func (c *call) readRow(i int, item any) importRow {
 		return row
 	}
 	row.one = &call{engine: c.engine, req: c.req, in: &framework.FieldData{Raw: in.values, Schema: schema}, nulls: in.nulls}
-	if row.fault = checkKeyName(row.one.text(fieldName)); row.fault == nil && !row.one.has(fieldImportKey) && !row.one.has(fieldImportSHA256) {
+	if row.fault = checkKeyName(row.one.text(fieldName)); row.fault == nil && !row.one.imports() && !c.flag(fieldCreate) {
 		row.fault = badInput("import_key or import_sha256 is required")
 	}
 	return row
+}
+
+// imports reports whether the request has a key from another system.
+func (c *call) imports() bool { return c.has(fieldImportKey) || c.has(fieldImportSHA256) }
+
+// checkRetrievable refuses to create a key of a role if nobody could get it afterwards.
+func (c *call) checkRetrievable(ctx context.Context, roleName string) error {
+	r, err := c.store.Role(ctx, roleName)
+	if err == nil && r != nil && !r.Retrievable {
+		return badInput("create: role %q has retrievable=false, so its keys cannot be handed over: write keys/NAME, which returns the new key", r.Name)
+	}
+	return err
 }
 
 // importItem imports the item one of the request c, and fills in its result.
@@ -199,6 +217,9 @@ func (b *Backend) importItem(ctx context.Context, c, one *call, result map[strin
 		return err
 	}
 	spec, err := b.keySpec(ctx, one)
+	if err == nil && !one.imports() {
+		err = c.checkRetrievable(ctx, spec.Role)
+	}
 	if err != nil {
 		// The item may leave out what a new key needs if the key exists already.
 		return one.importedAlready(ctx, name, result, err)

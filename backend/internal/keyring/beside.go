@@ -48,12 +48,15 @@ func (k *Key) beginMissedOverlaps(c Cause, p Policy) (changed bool) {
 }
 
 // acceptBeside makes v accepted in addition to the active version, until the key is first
-// rotated.
-func (v *Version) acceptBeside(c Cause, p Policy) {
+// rotated, and at most until end if that is set.
+func (v *Version) acceptBeside(c Cause, p Policy, end time.Time) {
 	v.State, v.Imported, v.Beside, v.Reason = StateRetiring, true, true, besideReason
 	v.OverlapEnds = c.Now.Add(besideTime)
 	if p.VersionTTL > 0 {
 		v.ExpireTime = c.Now.Add(p.VersionTTL)
+	}
+	if !end.IsZero() {
+		v.ExpireTime = clock.NoLater(clock.Later(end, c.Now), v.ExpireTime)
 	}
 	v.AcceptedUntil = clock.NoLater(v.OverlapEnds, v.ExpireTime)
 	v.OverlapEnds = v.AcceptedUntil

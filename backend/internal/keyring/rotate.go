@@ -58,7 +58,7 @@ func Create(k Key, c Cause, p Policy, m Material, beside ...Material) *Key {
 	n.at(number).Imported = k.Imported
 	n.makeActive(c, p, number, RotateOptions{})
 	for i := range beside {
-		n.Versions[i].acceptBeside(c, p)
+		n.Versions[i].acceptBeside(c, p, beside[i].ExpireTime)
 	}
 	return n
 }

@@ -21,6 +21,8 @@ type Material struct {
 	// Handover is the encrypted token if Sealed is nil but a webhook can deliver a claim code
 	// for it. It is deleted as soon as the outbox has it.
 	Handover []byte
+	// ExpireTime is the end of a token that is imported in addition to another one, zero for none.
+	ExpireTime time.Time
 }
 
 // Version is one secret of a key, as it was last stored. StateAt and AcceptedAt tell what holds

@@ -46,6 +46,8 @@ type Spec struct {
 type Import struct {
 	Token  string
 	Digest token.Digest
+	// ExpireTime is when a secondary token ends in the other system, zero for never.
+	ExpireTime time.Time
 }
 
 // Create makes a key of a role and returns its token, which is empty for an imported one. If an
@@ -125,7 +127,10 @@ func (kp *Keeper) Importable(ctx context.Context, spec Spec) error {
 	if taken != nil {
 		return ErrExists
 	}
-	return kp.checkImports(ctx, &spec, *spec.importDigest())
+	if imported := spec.importDigest(); imported != nil {
+		return kp.checkImports(ctx, &spec, *imported)
+	}
+	return nil
 }
 
 // checkImports returns ErrImported, or ErrBesideImported, if a token of spec is in use in this
@@ -203,14 +208,14 @@ func (kp *Keeper) material(ctx context.Context, spec Spec, r *role.Role, id stri
 	if imported == nil {
 		return kp.Mint(ctx, r, &keyring.Key{ID: id, Name: spec.Name, Role: spec.Role, CustomMetadata: spec.CustomMetadata, Lease: spec.Lease})
 	}
-	m, err := kp.imported(r, id, len(spec.Beside)+1, Import{spec.ImportToken, *imported})
+	m, err := kp.imported(r, id, len(spec.Beside)+1, Import{Token: spec.ImportToken, Digest: *imported})
 	return "", m, err
 }
 
 // imported returns what is stored of a token that was made elsewhere and becomes this version
 // of key id: its digest, and the encrypted token if that is known and the role is retrievable.
 func (kp *Keeper) imported(r *role.Role, id string, version int, i Import) (keyring.Material, error) {
-	m := keyring.Material{Digest: i.Digest}
+	m := keyring.Material{Digest: i.Digest, ExpireTime: i.ExpireTime}
 	if i.Token == "" || !r.Retrievable {
 		return m, nil
 	}
