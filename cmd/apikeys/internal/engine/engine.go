@@ -230,10 +230,15 @@ func (c *Client) Disable(ctx context.Context, name, reason string) error {
 	return c.api.Write(ctx, "keys/"+name, map[string]any{"enabled": false, "reason": reason}, nil)
 }
 
+// SetMetadata replaces the metadata of a key.
+func (c *Client) SetMetadata(ctx context.Context, name string, metadata map[string]string) error {
+	return c.api.Write(ctx, "keys/"+name, map[string]any{"custom_metadata": metadata}, nil)
+}
+
 // Import imports at most 1000 keys and returns the result of each, in the same order. If
-// try is set, it only checks them. If the server accepts fewer at once, it sends them in
-// parts.
-func (c *Client) Import(ctx context.Context, items []map[string]any, try bool) ([]ImportResult, error) {
+// try is set, it only checks them. If create is set, items without a key get a new one. If the
+// server accepts fewer at once, it sends them in parts.
+func (c *Client) Import(ctx context.Context, items []map[string]any, try, create bool) ([]ImportResult, error) {
 	var answer struct {
 		Results []ImportResult `json:"batch_results"`
 	}
@@ -241,13 +246,16 @@ func (c *Client) Import(ctx context.Context, items []map[string]any, try bool) (
 	if try {
 		body["dry_run"] = true
 	}
+	if create {
+		body["create"] = true
+	}
 	err := c.api.Write(ctx, "import", body, &answer)
 	if half := len(items) / 2; half > 0 && vaultclient.IsTooLarge(err) {
-		first, err := c.Import(ctx, items[:half], try)
+		first, err := c.Import(ctx, items[:half], try, create)
 		if err != nil {
 			return nil, err
 		}
-		rest, err := c.Import(ctx, items[half:], try)
+		rest, err := c.Import(ctx, items[half:], try, create)
 		return append(first, rest...), err
 	}
 	if err == nil && len(answer.Results) != len(items) {

@@ -24,6 +24,14 @@ const (
 	FieldScopes   = "scopes"
 )
 
+// Cells of a record that are no fields.
+const (
+	// cellNumber has the number of the customer. It names the key if the customer's name cannot.
+	cellNumber = "number"
+	// cellSecondEnds has the end of each key in FieldSecond, on a line each.
+	cellSecondEnds = "second_ends"
+)
+
 // Fields returns the fields that a row can have, in order.
 func Fields() []string { return slices.Sorted(maps.Keys(usual)) }
 
@@ -58,14 +66,17 @@ func (f *finder) folded(column string) string {
 
 // find returns the index of the column for each field. If two columns have the same name,
 // it is the first.
-func (f *finder) find(header []string) map[string]int {
+func (f *finder) find(header []string) map[string]int { return f.findWith(f.o.Columns, header) }
+
+// findWith is find with other columns than those of the options.
+func (f *finder) findWith(given map[string]string, header []string) map[string]int {
 	at := make(map[string]int, len(header))
 	for i := len(header) - 1; i >= 0; i-- {
 		at[f.folded(header[i])] = i
 	}
 	delete(at, "")
 	places, taken := map[string]int{}, map[int]bool{}
-	for field, columns := range f.o.Columns {
+	for field, columns := range given {
 		for column := range strings.SplitSeq(columns, ",") {
 			i, found := at[f.folded(column)]
 			if !found { // within an object, a name comes without that of the object
@@ -77,7 +88,7 @@ func (f *finder) find(header []string) map[string]int {
 		}
 	}
 	for _, field := range Fields() {
-		if _, given := f.o.Columns[field]; given {
+		if _, named := given[field]; named {
 			continue
 		}
 		for _, column := range usual[field] {
@@ -92,8 +103,11 @@ func (f *finder) find(header []string) map[string]int {
 			}
 		}
 	}
-	if _, given := f.o.Columns[FieldName]; !given && !has(places, FieldName) && has(places, FieldContact) {
+	if _, named := given[FieldName]; !named && !has(places, FieldName) && has(places, FieldContact) {
 		places[FieldName] = places[FieldContact] // an address can serve as the name of a customer
+	}
+	if n := slices.IndexFunc(numberColumns, func(column string) bool { return has(at, column) }); n >= 0 {
+		places[cellNumber] = at[numberColumns[n]]
 	}
 	for _, column := range f.o.Metadata {
 		if i, found := at[f.folded(column)]; found {

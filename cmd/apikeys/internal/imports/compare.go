@@ -44,11 +44,16 @@ const (
 // two.
 func nameMark(name string) mark { return markOf("name " + name) }
 
+// caseMark returns the mark that names share if they differ only in case.
+func caseMark(name string) mark { return markOf("case " + strings.ToLower(name)) }
+
 // rowMark returns the mark of all cells of a row.
 func rowMark(cells map[string]string) mark {
 	var b strings.Builder
 	for _, field := range slices.Sorted(maps.Keys(cells)) {
-		_, _ = fmt.Fprintf(&b, "%q=%q ", field, strings.TrimSpace(cells[field]))
+		if field != cellNumber { // it may count the rows
+			_, _ = fmt.Fprintf(&b, "%q=%q ", field, strings.TrimSpace(cells[field]))
+		}
 	}
 	return markOf("row " + b.String())
 }
@@ -105,6 +110,9 @@ func (f *File) compare() error {
 		}
 		for _, field := range []string{FieldCreated, FieldExpires} {
 			c.orders[field] = c.orders[field].and(orderOf(r.cells[field]))
+		}
+		for cell, text := range r.cells {
+			f.Local = f.Local || (cell == FieldExpires || cell == FieldCreated || stateField(cell) == FieldDisabled) && isLocal(text)
 		}
 		if name := nameIn(r); f.Sample == "" && f.Guessed && strings.ContainsFunc(name, isForeign) {
 			f.Sample = name
@@ -167,8 +175,8 @@ func marksOf(r record) []mark {
 		return nil
 	}
 	marks := append(keyMarks(r.cells), rowMark(r.cells))
-	if name := KeyName(nameIn(r)); name != "" {
-		marks = append(marks, nameMark(name))
+	if name := keyNameOf(r); name != "" {
+		marks = append(marks, nameMark(name), caseMark(name))
 	}
 	return marks
 }

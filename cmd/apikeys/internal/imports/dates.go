@@ -66,6 +66,21 @@ var (
 // parseTime parses a time as exports write it. isDay reports whether it is a day without a
 // time. fault says what is wrong and what to type instead.
 func parseTime(text string, order DateOrder) (t time.Time, isDay bool, fault string) {
+	return parseTimeIn(text, order, time.UTC)
+}
+
+// isLocal reports whether a text is a day, or a time without a zone.
+func isLocal(text string) bool {
+	if text = strings.TrimSpace(text); isNothing(text) {
+		return false
+	}
+	utc, _, _ := parseTime(text, DayFirst)
+	other, _, _ := parseTimeIn(text, DayFirst, time.FixedZone("", 3600))
+	return !utc.Equal(other)
+}
+
+// parseTimeIn is parseTime with the zone for a text that has none.
+func parseTimeIn(text string, order DateOrder, zone *time.Location) (t time.Time, isDay bool, fault string) {
 	written := text
 	if m := numbers.FindStringSubmatch(text); m != nil {
 		day, month := m[1], m[3]
@@ -89,20 +104,20 @@ func parseTime(text string, order DateOrder) (t time.Time, isDay bool, fault str
 	}
 	text = strings.ReplaceAll(text, "/", "-")
 	for _, layout := range days {
-		if t, err := time.Parse(layout, text); err == nil {
+		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
 			return t, true, ""
 		}
 	}
 	if len(text) > 10 && (text[10] == 'T' || text[10] == 't') {
 		text = text[:10] + " " + text[11:]
 	}
-	for _, zone := range []string{" UTC", " GMT", " Z"} {
-		if rest, ok := strings.CutSuffix(text, zone); ok {
+	for _, utc := range []string{" UTC", " GMT", " Z"} {
+		if rest, ok := strings.CutSuffix(text, utc); ok {
 			text = rest + "Z"
 		}
 	}
 	for _, layout := range moments {
-		if t, err := time.Parse(layout, strings.ToUpper(text)); err == nil {
+		if t, err := time.ParseInLocation(layout, strings.ToUpper(text), zone); err == nil {
 			return t, false, ""
 		}
 	}

@@ -4,6 +4,7 @@ package imports
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -37,7 +38,7 @@ func (f *File) jsonLines(text *bufio.Reader) records {
 			case err != nil:
 				yield(record{}, err)
 				return
-			case strings.TrimSpace(line) == "":
+			case strings.TrimSpace(line) == "", preamble.FindString(line) != "":
 				continue
 			default:
 				var entry any
@@ -83,6 +84,8 @@ type document struct {
 // several of them in a row.
 func (f *File) jsonRows(text *bufio.Reader) records {
 	return func(yield func(record, error) bool) {
+		head, _ := text.Peek(headBytes)
+		_, _ = text.Discard(len(preamble.Find(head)))
 		d := &document{f: f, decoder: json.NewDecoder(text), yield: yield}
 		d.decoder.UseNumber()
 		err := d.next()
@@ -104,6 +107,9 @@ func (f *File) jsonRows(text *bufio.Reader) records {
 func (d *document) next() error {
 	t, err := d.decoder.Token()
 	if err != nil {
+		if rest, _ := io.ReadAll(d.decoder.Buffered()); bytes.HasPrefix(bytes.TrimSpace(rest), []byte("`")) { // the end of a block in Markdown
+			return io.EOF
+		}
 		return err
 	}
 	switch t {
@@ -156,7 +162,7 @@ func (d *document) list(entries iter.Seq[any]) {
 		held = append(held, entry)
 		object, _ := entry.(map[string]any)
 		if customers = customers || d.f.isCustomer(object, true); customers {
-			flush(d.emit)
+			flush(func(entry any) { d.emit(entry, true) })
 		} else if len(held) > maxLook {
 			flush(d.look)
 		}
@@ -174,7 +180,7 @@ func (d *document) value(value any) {
 		d.list(slices.Values(v))
 	case map[string]any:
 		if d.f.isCustomer(v, false) {
-			d.emit(v)
+			d.emit(v, false)
 			return
 		}
 		for _, name := range slices.Sorted(maps.Keys(v)) {
@@ -194,10 +200,18 @@ func (d *document) look(entry any) {
 	}
 }
 
-// emit calls yield with an entry as a row.
-func (d *document) emit(entry any) {
-	if d.entries++; !d.done && !d.yield(d.f.entry(entry, d.entries), nil) {
-		d.done = true
+// emit calls yield with the rows of an entry. listed means that it is one of a list.
+func (d *document) emit(entry any, listed bool) {
+	var rows []record
+	if object, _ := entry.(map[string]any); isKubernetesSecret(object) {
+		rows = d.f.secretRows(object, listed)
+	} else {
+		rows = []record{d.f.entry(entry, 0)}
+	}
+	for _, r := range rows {
+		d.entries++
+		r.line = d.entries
+		d.done = d.done || !d.yield(r, nil)
 	}
 }
 
@@ -245,6 +259,9 @@ func (f *File) entry(entry any, n int) record {
 	if !ok {
 		return record{line: n, fault: "this entry is not an object with names and values"}
 	}
+	if p := f.profileOf(shapeOf(object)); p != nil {
+		return f.profiled(p, object, n)
+	}
 	header, cells := flat(object)
 	if places := f.find(header); f.isHeader(places) {
 		return record{line: n, cells: f.cells(header, cells, places)}
@@ -276,7 +293,7 @@ func (f *File) cells(header, texts []string, places map[string]int) map[string]s
 	for field, i := range places {
 		cells[field] = texts[i]
 	}
-	if f.isHeader(places) && slices.ContainsFunc(header, func(name string) bool { return !f.listed[f.folded(name)] }) {
+	if (f.isHeader(places) || f.o.Create) && slices.ContainsFunc(header, func(name string) bool { return !f.listed[f.folded(name)] }) {
 		f.describe(header, places)
 	}
 	return cells

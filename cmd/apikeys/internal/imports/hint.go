@@ -89,7 +89,7 @@ func (f *File) noColumns(header []string, rows [][]string, are string) error {
 		return slices.ContainsFunc(row, func(cell string) bool { return NotKey(cell) == "" })
 	}
 	if noKey && !slices.ContainsFunc(rows, holdsKeys) {
-		text = fmt.Sprintf("the file has no keys: %s %s. Export the customers with their keys", are, list(header))
+		text = fmt.Sprintf("the file has no keys: %s %s. Export the customers with their keys, or give them new ones with -create", are, list(header))
 	}
 	if slices.Contains(header, "stageKeys") {
 		text += ". For AWS API Gateway, that is `aws apigateway get-api-keys --include-values`"

@@ -3,6 +3,7 @@
 package imports
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -28,6 +29,8 @@ func (f *File) item(cells map[string]string, row *Row) (item map[string]any, fau
 			return nil, "the digest is not a SHA-256 in hex or base64: of other digests no key can be imported, " + newKey
 		}
 		item["import_sha256"] = digest
+	case f.o.Create && get(FieldSecond) == "":
+		row.New = true
 	default:
 		return nil, "the key is empty: fill it in, or " + newKey
 	}
@@ -44,26 +47,15 @@ func (f *File) item(cells map[string]string, row *Row) (item map[string]any, fau
 		}
 		item["import_previous"] = second
 	}
-	for field, name := range map[string]string{FieldCreated: "import_created_time", FieldExpires: "expire_time"} {
-		text := get(field)
-		if isNothing(text) || slices.Contains(endlessWords, plainLetters(text)) {
-			continue
-		}
-		if column := f.columns[field]; f.folded(column) == "ttl" && seconds.MatchString(text) {
-			return nil, fmt.Sprintf("the column %s has a number of seconds, and the file does not say since when they count: "+
-				"write the day on which the key ends, such as 2026-12-31, or say -map=expires= if it has none. Kong 3.5 and newer export that day", column)
-		}
-		t, isDay, fault := parseTime(text, f.order(field))
-		if fault == "" && field == FieldExpires && t.Year() < firstYear {
-			fault = noDate + "write the day on which the key ends"
-		}
-		if fault != "" {
-			return nil, fmt.Sprintf("the date in the column %s %s", f.columns[field], fault)
-		}
-		if isDay && field == FieldExpires { // the key is valid until the end of its last day
-			t = t.Add(24*time.Hour - time.Second)
-		}
-		item[name] = t.UTC().Format(time.RFC3339)
+	created, fault := f.time(FieldCreated, get(FieldCreated))
+	if fault != "" {
+		return nil, fault
+	}
+	if created != "" && !row.New {
+		item["import_created_time"] = created
+	}
+	if fault := f.addEnds(item, cells); fault != "" {
+		return nil, fault
 	}
 	state, fault := f.state(cells)
 	if fault != "" {
@@ -77,8 +69,8 @@ func (f *File) item(cells map[string]string, row *Row) (item map[string]any, fau
 			item["expire_time"], row.EndsBlocked = blocked, true
 		}
 	}
-	if scopes := get(FieldScopes); scopes != "" {
-		item["scopes"] = strings.FieldsFunc(scopes, func(r rune) bool { return strings.ContainsRune(", ;\n", r) })
+	if scopes := scopesIn(get(FieldScopes)); len(scopes) > 0 {
+		item["scopes"] = scopes
 	}
 	metadata := map[string]string{}
 	if row.Original != row.Name {
@@ -96,6 +88,73 @@ func (f *File) item(cells map[string]string, row *Row) (item map[string]any, fau
 		item["custom_metadata"] = metadata
 	}
 	return item, ""
+}
+
+// time returns the date in a cell of the field FieldCreated or FieldExpires as RFC 3339, or "" if there is none.
+func (f *File) time(field, text string) (stamp, fault string) {
+	if isNothing(text) || slices.Contains(endlessWords, plainLetters(text)) {
+		return "", ""
+	}
+	if column := f.columns[field]; f.folded(column) == "ttl" && seconds.MatchString(text) {
+		return "", fmt.Sprintf("the column %s has a number of seconds, and the file does not say since when they count: "+
+			"export with `kong config db_export` of Kong 3.5 or newer, or write the day on which the key ends, such as 2026-12-31", column)
+	}
+	t, isDay, fault := parseTimeIn(text, f.order(field), f.zone())
+	if fault == "" && field == FieldExpires && t.Year() < firstYear {
+		fault = noDate + "write the day on which the key ends"
+	}
+	if fault != "" {
+		return "", fmt.Sprintf("the date in the column %s %s", f.columns[field], fault)
+	}
+	if isDay && field == FieldExpires { // the key is valid until the end of its last day
+		t = t.AddDate(0, 0, 1).Add(-time.Second)
+	}
+	return t.UTC().Format(time.RFC3339), ""
+}
+
+// addEnds adds to an item when its keys end. If that differs, the one that ends last becomes the current key.
+func (f *File) addEnds(item map[string]any, cells map[string]string) (fault string) {
+	ends := []string{cells[FieldExpires]}
+	if more, several := cells[cellSecondEnds]; several {
+		ends = append(ends, strings.Split(more, "\n")...)
+	}
+	last := 0
+	for i := range ends {
+		if ends[i], fault = f.time(FieldExpires, strings.TrimSpace(ends[i])); fault != "" {
+			return fault
+		}
+		if ends[last] != "" && (ends[i] == "" || ends[i] > ends[last]) {
+			last = i
+		}
+	}
+	if ends[last] != "" {
+		item["expire_time"] = ends[last]
+	}
+	second, _ := item["import_previous"].([]string)
+	if len(second) != len(ends)-1 || !slices.ContainsFunc(ends, func(end string) bool { return end != ends[last] }) {
+		return ""
+	}
+	if last > 0 {
+		item["import_key"], second[last-1], ends[last] = second[last-1], fmt.Sprint(item["import_key"]), ends[0]
+	}
+	for i := range ends {
+		ends[i] = cmp.Or(ends[i], "never")
+	}
+	item["import_previous_expire_time"] = ends[1:]
+	return ""
+}
+
+// scopesIn returns the scopes in a cell: a plain list, or one of JSON, Python or PostgreSQL. There are none, so that
+// the key has those of its role, if the cell says all or nothing.
+func scopesIn(cell string) []string {
+	if isNothing(cell) {
+		return nil
+	}
+	scopes := strings.FieldsFunc(cell, func(r rune) bool { return strings.ContainsRune(`, ;[]{}"'`+"\r\n", r) })
+	if len(scopes) == 1 && strings.EqualFold(scopes[0], "all") {
+		return nil
+	}
+	return scopes
 }
 
 // seconds matches a number that is too small for the seconds since 1970.
@@ -125,13 +184,13 @@ func secondKeys(cell string) (keys []string) {
 
 var plainMetadata = regexp.MustCompile(`^[A-Za-z0-9_./-]{1,128}$`)
 
-// metadataName returns the name under which the engine stores a column: Kunden Nr. becomes
-// kunden-nr.
+// metadataName returns the name under which the engine stores a column: as it was typed if that can be such a name.
+// Otherwise Kunden Nr. becomes kunden-nr.
 func metadataName(column string) string {
 	if plainMetadata.MatchString(column) {
 		return column
 	}
-	return KeyName(column)
+	return keyNameOf(record{cells: map[string]string{FieldName: column}})
 }
 
 // oneLine returns a list that has a line for each item in a single line.

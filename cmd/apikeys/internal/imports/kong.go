@@ -5,9 +5,6 @@ package imports
 import (
 	"bufio"
 	"cmp"
-	"errors"
-	"fmt"
-	"io"
 	"regexp"
 	"strings"
 
@@ -87,17 +84,14 @@ func (c *kong) join() {
 
 func (f *File) kongRows(text *bufio.Reader) records {
 	return func(yield func(record, error) bool) {
-		data, err := io.ReadAll(io.LimitReader(text, maxDocument+1))
-		if err == nil && len(data) > maxDocument {
-			err = fmt.Errorf("a configuration of Kong may have %d MB", maxDocument>>20)
-		}
+		data, err := readYAML(text)
 		if err != nil {
 			yield(record{}, err)
 			return
 		}
 		var c kong
 		if err := yaml.Unmarshal(data, &c); err != nil {
-			yield(record{}, errors.New("the YAML cannot be read: look for a tab, or for a line that is not indented as its neighbours are"))
+			yield(record{}, errYAML)
 			return
 		}
 		c.join()

@@ -8,8 +8,7 @@ import (
 	"strings"
 )
 
-// Apigee, Axway and others save an application with a list of its keys in it. The application is
-// then the customer, and its keys may have labels and states of their own.
+// A file may have a list of keys within each customer. These keys may have labels and states of their own.
 
 // nestedKey is an object with a key, within that of its customer. path is before the names of its
 // columns, such as "credentials.".
@@ -27,8 +26,7 @@ func (f *File) keysIn(value any, path string) (keys []nestedKey) {
 		}
 	case map[string]any:
 		header, _ := flat(v)
-		// The column "value" is that of a key in the exports of AWS, but here also that of attributes.
-		if i, found := f.find(header)[FieldKey]; found && path != "" && (f.o.Columns[FieldKey] != "" || f.folded(header[i]) != "value") {
+		if i, found := f.find(header)[FieldKey]; found && path != "" && (f.o.Columns[FieldKey] != "" || !slices.Contains(ambiguousColumns, f.folded(header[i]))) {
 			return []nestedKey{{path, v}}
 		}
 		for _, name := range slices.Sorted(maps.Keys(v)) {
@@ -60,13 +58,18 @@ func (f *File) placesBelow(header []string, own int, path string) map[string]int
 			}
 		}
 	}
+	f.hide(header, own, places)
+	return places
+}
+
+// hide keeps the columns from the index own on that are not used from being offered as metadata: they may be secrets.
+func (f *File) hide(header []string, own int, places map[string]int) {
 	used := slices.Collect(maps.Values(places))
-	for i, column := range header[own:] { // the others may be secrets, and are not offered as metadata
+	for i, column := range header[own:] {
 		if !slices.Contains(used, own+i) {
 			f.listed[f.folded(column)] = true
 		}
 	}
-	return places
 }
 
 // isCustomer reports whether an object is a customer with a key, or with keys in it. Objects in it
@@ -74,7 +77,7 @@ func (f *File) placesBelow(header []string, own int, path string) map[string]int
 func (f *File) isCustomer(object map[string]any, listed bool) bool {
 	header, _ := flat(object)
 	places := f.find(header)
-	if f.isHeader(places) {
+	if f.isHeader(places) || f.profileOf(shapeOf(object)) != nil || isKubernetesSecret(object) || f.o.Create && listed && f.isNamed(object) {
 		return true
 	}
 	return (f.isNamed(object) || listed && has(places, FieldName)) && slices.ContainsFunc(f.keysIn(object, ""), func(k nestedKey) bool { return listed || !f.isNamed(k.object) })
@@ -106,15 +109,15 @@ func (f *File) joined(n int, keys []map[string]string) record {
 		keys = valid
 	}
 	r := record{line: n, cells: keys[0]}
-	second := secondKeys(r.cells[FieldSecond])
-	for _, k := range keys[1:] {
-		second = slices.Concat(second, []string{k[FieldKey]}, secondKeys(k[FieldSecond]))
-		if k[FieldExpires] != r.cells[FieldExpires] {
-			r.fault = "the keys of this customer end at different times: write each into an entry of its own, with another name"
+	var second, ends []string
+	for _, k := range keys {
+		for _, key := range secondKeys(k[FieldKey] + "\n" + k[FieldSecond]) {
+			second, ends = append(second, key), append(ends, k[FieldExpires])
 		}
 	}
-	if len(second) > 0 {
-		r.cells[FieldSecond] = strings.Join(second, "\n")
+	if len(second) > 1 {
+		r.cells[FieldKey], r.cells[FieldExpires] = second[0], ends[0]
+		r.cells[FieldSecond], r.cells[cellSecondEnds] = strings.Join(second[1:], "\n"), strings.Join(ends[1:], "\n")
 	}
 	return r
 }
@@ -128,6 +131,6 @@ func (f *File) isOver(cells map[string]string) bool {
 			}
 		}
 	}
-	end, _, fault := parseTime(cells[FieldExpires], DayFirst)
+	end, _, fault := parseTimeIn(cells[FieldExpires], DayFirst, f.zone())
 	return fault == "" && end.Before(f.o.Now)
 }

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -42,6 +43,10 @@ type Options struct {
 	// Dates is the order of dates such as 03/04/2026, if no other date in their column
 	// shows it.
 	Dates DateOrder
+	// Zone is that of times and days without one. Nil means UTC.
+	Zone *time.Location
+	// Create means that a row without a key is a new customer, and no mistake.
+	Create bool
 	// Now is the present time. A customer who is blocked from a later time is not blocked yet.
 	Now time.Time
 	// Encoding is the encoding of a text that is neither UTF-8 nor UTF-16. Nil means that
@@ -70,6 +75,8 @@ type Row struct {
 	// key for the customer corrects it, too.
 	Fault    string
 	NeedsKey bool
+	// New means that the row has no key, and that Options.Create is set.
+	New bool
 	// Weak means that the key can be guessed.
 	Weak bool
 	// Repeats is the place of an earlier row that is the same, 0 if there is none.
@@ -85,8 +92,12 @@ type File struct {
 	// byte-order mark, as Excel writes it.
 	Separator rune
 	Marked    bool
-	// Taken says, for people, what is read from which column.
-	Taken []string
+	// System is the product that has written the file. It is zero if that is not known.
+	System System
+	// Taken says, for people, what is read from which column, and Kept the same of the metadata.
+	Taken, Kept []string
+	// Local means that there are dates without a time zone.
+	Local bool
 	// Unused are columns that are not imported. Twice are columns that are ignored because
 	// an earlier one has the same name. Missing are columns of the options that the file
 	// does not have.
@@ -153,11 +164,16 @@ func Open(in io.ReadSeeker, o Options) (*File, error) {
 		return nil, err
 	}
 	start := strings.TrimLeft(string(head), " \t\r\n")
-	switch {
-	case start == "":
+	if start == "" {
 		return nil, ErrEmpty
+	}
+	// A table may begin with # too, so a comment counts only before something else.
+	if rest := strings.TrimLeft(start[len(preamble.FindString(start)):], " \t"); rest != "" && (rest[0] == '[' || rest[0] == '{' || yamlStart.MatchString(rest)) {
+		start = rest
+	}
+	switch {
 	case isKong(start):
-		f.Kind, f.read = "a declarative configuration of Kong", f.kongRows
+		f.Kind, f.System, f.read = "a declarative configuration", systemKong, f.kongRows
 	case start[0] == '{' && isJSONLines(start):
 		f.Kind, f.Unit, f.read = "JSON lines", "Line", f.jsonLines
 	case start[0] == '{' && size > maxDocument:
@@ -165,12 +181,25 @@ func Open(in io.ReadSeeker, o Options) (*File, error) {
 	case start[0] == '[' || start[0] == '{':
 		f.Kind, f.read = "JSON", f.jsonRows
 	default:
-		if err := f.openTable(string(head)); err != nil {
+		err := f.openTable(string(head))
+		if err != nil && !yamlStart.MatchString(start) {
 			return nil, err
+		}
+		if err != nil {
+			f.Kind, f.read = "YAML", f.yamlRows
 		}
 	}
 	return f, f.compare()
 }
+
+// preamble matches empty lines, comments and the fence of a block in Markdown at the beginning of a text.
+var preamble = regexp.MustCompile("^([ \t]*((#|//|```).*)?\r?\n)*")
+
+// Column returns the name of the column from which a field is read.
+func (f *File) Column(field string) string { return f.columns[field] }
+
+// zone returns the zone of times that have none.
+func (f *File) zone() *time.Location { return cmp.Or(f.o.Zone, time.UTC) }
 
 // text returns the text of the file from its beginning.
 func (f *File) text() (*bufio.Reader, error) {
@@ -222,7 +251,7 @@ func (f *File) Rows() iter.Seq2[Row, error] {
 // row returns a record as a Row.
 func (f *File) row(r record) Row {
 	original := nameIn(r)
-	row := Row{Line: r.line, Original: original, Name: KeyName(original), Role: cmp.Or(strings.TrimSpace(r.cells[FieldRole]), f.o.Role), Fault: r.fault}
+	row := Row{Line: r.line, Original: original, Name: keyNameOf(r), Role: cmp.Or(strings.TrimSpace(r.cells[FieldRole]), f.o.Role), Fault: r.fault}
 	if row.Fault != "" {
 		return row
 	}
@@ -278,6 +307,10 @@ func (f *File) shared(r record, name string) (repeats int, fault string) {
 	}
 	if len(named) > 0 {
 		return 0, fmt.Sprintf("the name comes to %s, as in %s: change it, or put the second key of one customer in a column second_key", name, rowsText(unit, named))
+	}
+	if alike := others(caseMark(name)); len(alike) > 0 && alike[0] < r.line {
+		return 0, fmt.Sprintf("the name comes to %s, which differs only in case from that in %s, so that commands would confuse them: change it",
+			name, rowsText(unit, alike[:1]))
 	}
 	if len(same) > 0 && same[0] < r.line {
 		return same[0], ""

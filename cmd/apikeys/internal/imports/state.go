@@ -127,12 +127,12 @@ const noDate = "is one that programs also write if there is none: leave it empty
 
 // since returns the time from which a customer is blocked who has this text in a column.
 func (f *File) since(cell, text string) (time.Time, string) {
-	day, _, dayFault := parseTime(text, DayFirst)
-	month, _, monthFault := parseTime(text, MonthFirst)
+	day, _, dayFault := parseTimeIn(text, DayFirst, f.zone())
+	month, _, monthFault := parseTimeIn(text, MonthFirst, f.zone())
 	if dayFault == "" && monthFault == "" && day.Before(f.o.Now) && month.Before(f.o.Now) && min(day.Year(), month.Year()) >= firstYear {
 		return day, "" // it does not matter which of them is right
 	}
-	t, _, fault := parseTime(text, f.order(cell))
+	t, _, fault := parseTimeIn(text, f.order(cell), f.zone())
 	switch {
 	case strings.EqualFold(text, "-infinity"), fault == "" && t.Year() < firstYear:
 		return t, fmt.Sprintf("the date in the column %s %swrite yes if the customer is blocked", f.columns[cell], noDate)

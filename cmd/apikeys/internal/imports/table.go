@@ -24,6 +24,8 @@ var separators = map[rune]string{',': "commas", ';': "semicolons", '\t': "tabs",
 // file.
 func (f *File) openTable(head string) error {
 	var others [][]string
+	var nameOnly func() // opens the widest table that has customers, but no keys
+	widest := 0
 	for _, separator := range ",;\t|" {
 		lines := tableLines{in: bufio.NewReader(strings.NewReader(head)), separator: separator}
 		var rows [][]string
@@ -32,11 +34,24 @@ func (f *File) openTable(head string) error {
 			if err != nil && !isFault(err) {
 				break
 			}
-			if places := f.find(header); f.isHeader(places) {
+			places, p := f.find(header), f.profileOf(header)
+			if p != nil && p.refusal != "" {
+				return errors.New(p.refusal)
+			}
+			if p != nil {
+				f.System, places = p.System, f.findBy(p, header)
+			}
+			open := func() {
 				f.Kind, f.Unit, f.Separator = "a table with "+separators[separator], "Row", separator
 				f.describe(header, places)
 				f.read = func(text *bufio.Reader) records { return tableRows(text, separator, above, header, places) }
+			}
+			if f.isHeader(places) {
+				open()
 				return nil
+			}
+			if has(places, FieldName) && filled(header) > widest {
+				nameOnly, widest = open, filled(header)
 			}
 			rows = append(rows, header)
 		}
@@ -44,7 +59,11 @@ func (f *File) openTable(head string) error {
 			others = rows
 		}
 	}
-	if width(others) < 2 {
+	switch {
+	case f.o.Create && nameOnly != nil && f.o.Columns[FieldKey]+f.o.Columns[FieldDigest] == "":
+		nameOnly()
+		return nil
+	case width(others) < 2:
 		return errors.New("the file is not a table with at least two columns, one for the customer and one for the key, and neither JSON nor YAML")
 	}
 	return f.noHeader(others)
@@ -77,7 +96,7 @@ func (f *File) describe(header []string, places map[string]int) {
 	used, kept := map[int]bool{}, map[int]bool{}
 	for _, cell := range slices.Concat([]string{FieldName, FieldKey}, slices.Sorted(maps.Keys(places))) {
 		i, found := places[cell]
-		if !found {
+		if !found || cell == cellNumber {
 			continue
 		}
 		column := strings.Join(strings.Fields(header[i]), " ")
@@ -86,6 +105,9 @@ func (f *File) describe(header []string, places map[string]int) {
 		}
 		if strings.HasPrefix(cell, metadataField("")) {
 			kept[i] = true
+			if says := fmt.Sprintf("%s from %q", metadataName(strings.TrimPrefix(cell, metadataField(""))), column); !slices.Contains(f.Kept, says) {
+				f.Kept = append(f.Kept, says)
+			}
 			continue
 		}
 		used[i] = true

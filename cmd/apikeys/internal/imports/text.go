@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"regexp"
 	"slices"
 	"unicode/utf8"
 
@@ -45,15 +46,23 @@ var noText = map[string]string{
 	"\x1F\x8B":         "the file is compressed: unpack it, and import what is in it",
 }
 
+// zipName is the offset of the name of the first file in a zip archive. workbookPart matches the names with which a workbook begins.
+const zipName = 30
+
+var workbookPart = regexp.MustCompile(`^(\[Content_Types]|_rels/|docProps/|xl/|mimetype|Index/|Data/)`)
+
 // look reports whether a file begins with a byte-order mark. It returns an error if the
 // file is not text.
 func look(in io.ReadSeeker) (marked bool, err error) {
 	if _, err := in.Seek(0, io.SeekStart); err != nil {
 		return false, err
 	}
-	head, err := bufio.NewReader(in).Peek(4)
+	head, err := bufio.NewReader(in).Peek(128)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return false, err
+	}
+	if bytes.HasPrefix(head, []byte("PK\x03\x04")) && len(head) > zipName && !workbookPart.Match(head[zipName:]) {
+		return false, errors.New("the file is a zip archive: unpack it, and import what is in it")
 	}
 	for begin, fault := range noText {
 		if bytes.HasPrefix(head, []byte(begin)) {

@@ -19,10 +19,7 @@ var usual = map[string][]string{
 		nomecliente nomedocliente nome ragionesociale azienda societa utente conta
 		klantnaam klant naam bedrijfsnaam bedrijf gebruiker relatie kundenavn navn firmanavn virksomhed bedrift
 		kundnamn kund namn foretagsnamn foretag nazwaklienta klient nazwa asiakas nimi yritys zakaznik
-		customerid customernumber customerno custno clientid consumerid customid accountid tenantid id
-		kundennummer kundennr kdnr kundenid numeroclient numeroduclient nclient codeclient idclient
-		numerodecliente numerocliente codigodecliente codigocliente codicecliente idcliente klantnummer klantnr klantid
-		kundenummer kundenr kundeid kundnummer kundnr numerklienta`),
+		` + numberWords),
 	FieldKey: words(`apikeyvalue apikey keyvalue xapikey apitoken accesstoken bearertoken authtoken consumerkey primaryapikey primarykey apikey1 key1 key token apisecret secret credential
 		apischlussel apischluessel primarschlussel primaerschluessel schlussel1 schluessel1 schlussel schluessel zugangsschlussel zugangsschluessel zugriffsschlussel zugangstoken geheimnis
 		cledapi cleapi clefdapi clefapi cleprimaire cle1 cle clef jetondapi jetonapi jetondacces jeton
@@ -53,6 +50,18 @@ var usual = map[string][]string{
 		correo correoelectronico contacto contatto contato contactpersoon epost epostadress epostadresse kontaktperson`),
 	FieldScopes: words(`scopes scope permissions berechtigungen rechte autorisations permisos permessi permissoes rechten`),
 }
+
+// numberWords are the usual names of columns with the number of a customer.
+const numberWords = `customerid customernumber customerno custno clientid consumerid customid accountid tenantid id
+	kundennummer kundennr kdnr kundenid numeroclient numeroduclient nclient codeclient idclient
+	numerodecliente numerocliente codigodecliente codigocliente codicecliente idcliente klantnummer klantnr klantid
+	kundenummer kundenr kundeid kundnummer kundnr numerklienta`
+
+var numberColumns = words(numberWords)
+
+// ambiguousColumns have a key in tables that people make. Within a customer, they also have attributes, or the id and the
+// secret of an OAuth client.
+var ambiguousColumns = words(`value consumerkey secret`)
 
 // statusColumns are usual names of columns that may say who is blocked. They are not read
 // without a word of the user, because such a column can also have another meaning.

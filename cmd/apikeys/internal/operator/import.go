@@ -4,26 +4,34 @@ package operator
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
+	_ "time/tzdata" // for -timezone, on systems without zone files
 
 	"golang.org/x/text/encoding/htmlindex"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/handover"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/imports"
 )
 
 // importWish says what to import, and how.
 type importWish struct {
-	file          string
-	role, report  string
-	columns, keep string
-	dates, text   string
-	yes, try      bool
-	disable       bool
-	options       imports.Options
+	file                    string
+	role, report            string
+	columns, keep           string
+	dates, text             string
+	zone, page              string
+	life                    duration
+	yes, try                bool
+	disable, update, create bool
+	options                 imports.Options
+	// created are the new customers whose keys were made, and are enabled.
+	created []recipient
 }
 
 func importCommand() *Command {
@@ -34,12 +42,13 @@ func importCommand() *Command {
 		synopsis: "Imports customers and their keys from a file",
 		text: `
   Imports API keys from another system, so that customers can keep them. It reads CSV,
-  TSV, JSON, JSON lines, and exports of AWS API Gateway (aws apigateway get-api-keys
-  --include-values), Kong, Apigee and Axway. It shows the changes, and asks before it
-  makes them. No output contains a key.
+  TSV, JSON, JSON lines, YAML, and exports of Apigee, AWS API Gateway, Axway, Azure API
+  Management, Envoy Gateway, Kong, LiteLLM and Zuplo. It shows the changes, and asks
+  before it makes them. No output contains a key.
 
       $ apikeys import -role=partner customers.csv
       $ apikeys import -role=partner -map=name=customer_id,key=apiKey export.json
+      $ apikeys import -role=partner -create -page=https://keys.example.com/ new.csv > mailing.csv
 
   Refused rows are listed with the reason. Correct them in the file, and repeat the
   command: imported keys do not change.
@@ -50,9 +59,10 @@ func importCommand() *Command {
 		options: func(flags *flag.FlagSet) {
 			flags.StringVar(&wish.role, "role", "", "Role of the keys, unless a column of FILE has one.")
 			flags.StringVar(&wish.columns, "map", "", "Columns with unusual names, such as name=customer_id,key=apiKey. Without a name after the "+
-				"=, no column is used. If several columns mark blocked customers, repeat enabled or disabled. You can set "+strings.Join(imports.Fields(), ", ")+".")
+				"=, no column is used. If several columns mark blocked customers, repeat enabled or disabled. You can set "+strings.Join(imports.Fields(), ", ")+
+				". A role is for another schedule: map plans to scopes, or store them as metadata.")
 			flags.StringVar(&wish.keep, "metadata", "",
-				"Columns to store with the key as metadata, separated by commas. The name Account No. becomes account-no.")
+				"Columns to store with the key as metadata, separated by commas. Each is stored under the name that you type, but Account No. becomes account-no.")
 			flags.StringVar(&wish.report, "report", "",
 				"Write a CSV file with the result of each row.")
 			flags.StringVar(&wish.dates, "dates", "",
@@ -60,6 +70,13 @@ func importCommand() *Command {
 					"is refused.")
 			flags.StringVar(&wish.text, "encoding", "",
 				"Encoding of a file that is neither UTF-8 nor UTF-16, such as windows-1250. The default is windows-1252.")
+			flags.StringVar(&wish.zone, "timezone", "", "Time zone of dates that have none, such as America/Los_Angeles. The default is UTC.")
+			flags.BoolVar(&wish.update, "update", false,
+				"Also write the metadata in FILE, such as a new contact, to keys that exist. Their other metadata stays. The default is false.")
+			flags.BoolVar(&wish.create, "create", false, "Create a key for each row without one, and write their claim codes to standard output, as "+
+				"handover does. Your token also needs the policy handover. The default is false.")
+			flags.StringVar(&wish.page, "page", "", "With -create: URL of the customer page of a gateway, for links instead of codes.")
+			flags.Var(&wish.life, "ttl", "With -create: lifetime of the codes, such as 14d. The default is 7 days.")
 			flags.BoolVar(&wish.yes, "yes", false, "Do not ask. The default is false.")
 			flags.BoolVar(&wish.try, "dry-run", false, "Show the changes without making them. The default is false.")
 			flags.BoolVar(&wish.disable, "disable", false,
@@ -72,6 +89,9 @@ func importCommand() *Command {
 			if wish.options, err = wish.read(); err != nil {
 				return err
 			}
+			if wish.create {
+				return importAndCreate(ctx, s, wish)
+			}
 			return importFile(ctx, s, wish)
 		},
 	}
@@ -79,12 +99,24 @@ func importCommand() *Command {
 
 // read returns the options for package imports that follow from the flags.
 func (w *importWish) read() (imports.Options, error) {
-	o := imports.Options{Role: w.role, Columns: map[string]string{}, Dates: imports.DateOrder(w.dates)}
+	o := imports.Options{Role: w.role, Columns: map[string]string{}, Dates: imports.DateOrder(w.dates), Create: w.create}
 	if !slices.Contains([]imports.DateOrder{"", imports.DayFirst, imports.MonthFirst}, o.Dates) {
 		return o, wrong("-dates must be dmy, for the day first, or mdy, for the month first")
 	}
+	if !w.create && (w.page != "" || w.life.set) {
+		return o, wrong("-page and -ttl are for the codes that -create makes")
+	}
+	if _, err := handover.ParseURL(w.page); w.page != "" && err != nil {
+		return o, wrong("-page %s", err)
+	}
+	if w.life.set && (w.life.Duration < time.Minute || w.life.Duration > 90*24*time.Hour) { // the engine would say so after the keys are made
+		return o, wrong("-ttl must be between 1m and 90d")
+	}
+	var err error
+	if o.Zone, err = time.LoadLocation(w.zone); err != nil {
+		return o, wrong("-timezone must be the name of one, such as Europe/Berlin or UTC")
+	}
 	if w.text != "" {
-		var err error
 		if o.Encoding, err = htmlindex.Get(w.text); err != nil {
 			return o, wrong("-encoding must be the name of one, such as windows-1250 or shift_jis")
 		}
@@ -107,6 +139,25 @@ func (w *importWish) read() (imports.Options, error) {
 		o.Columns[field] = column
 	}
 	return o, nil
+}
+
+// importAndCreate imports a file, and writes the codes for the new customers in it. All else goes to standard error.
+func importAndCreate(ctx context.Context, s *session, wish *importWish) error {
+	aside := *s
+	aside.Console = &console.Console{In: s.In, Out: s.Err, Err: s.Err, Format: console.Table, Now: s.Now, Stop: s.Stop}
+	err := importFile(ctx, &aside, wish)
+	if len(wish.created) == 0 {
+		return err
+	}
+	fields := map[string]any{}
+	if wish.life.set {
+		fields["ttl"] = int(wish.life.Seconds())
+	}
+	if failed := handOver(ctx, s, wish.created, wish.page, fields); failed != nil {
+		s.Note("The new keys exist, so another import makes no codes. Make the missing ones with: %s", s.commands.Apikeys("handover", "NAME..."))
+		return errors.Join(err, failed)
+	}
+	return err
 }
 
 func importFile(ctx context.Context, s *session, wish *importWish) error {
@@ -134,28 +185,41 @@ func importFile(ctx context.Context, s *session, wish *importWish) error {
 	if err != nil {
 		return nothingImported(ctx, fmt.Errorf("%s: %w", wish.file, err))
 	}
-	describe(s, wish.file, file)
+	describe(s, wish, file)
 	if wish.role == "" && !file.HasRole {
 		return wrong("-role is missing: it says how the keys rotate%s", rolesThereAre(ctx, s))
 	}
 	if wish.disable && !file.HasEnabled {
 		return wrong("-disable needs a column that marks blocked customers: name it, as in -map=enabled=Status")
 	}
-	run := &importRun{session: s, file: file, name: wish.file, disable: wish.disable}
+	run := &importRun{session: s, file: file, name: wish.file, wish: wish}
 	if wish.report != "" {
 		if run.report, err = newImportReport(wish.report, in, file, wish.options.Encoding != nil); err != nil {
 			return err
 		}
 	}
-	return run.all(ctx, wish)
+	return run.all(ctx)
 }
 
 // maxColumns bounds the columns of each kind that are named.
 const maxColumns = 20
 
 // describe prints which kind of file was recognised, and what is read from it.
-func describe(s *session, name string, file *imports.File) {
-	s.Note("%s is %s.", name, file.Kind)
+func describe(s *session, wish *importWish, file *imports.File) {
+	if file.System.Name == "" {
+		s.Note("%s is %s.", wish.file, file.Kind)
+	} else {
+		s.Note("%s is %s of %s.", wish.file, file.Kind, file.System.Name)
+	}
+	if len(file.System.Headers) > 0 {
+		s.Note("By default, clients of %s send their keys where the gateway does not look. Its configuration needs this, or they get 401:\n%s",
+			file.System.Name, keyBlock(file.System))
+	}
+	if file.Local && wish.zone == "" {
+		s.Note("Dates without a time zone are read as UTC. If they are local, give -timezone, such as -timezone=America/Los_Angeles.")
+	} else if file.Local {
+		s.Note("Dates without a time zone are read as %s.", wish.options.Zone)
+	}
 	if file.Hashed {
 		s.Note("Each key has the form of a SHA-256. If these are digests of the keys, say -map=sha256=COLUMN, with the name of their column.")
 	}
@@ -176,6 +240,7 @@ func describe(s *session, name string, file *imports.File) {
 		then    string
 	}{
 		{"Taken: ", file.Taken, "."},
+		{"Metadata: ", file.Kept, "."},
 		{"Unused columns: ", file.Unused, fmt.Sprintf(". To store them with the key, add -metadata=%q", strings.Join(unused, ","))},
 		{"Duplicate columns, of which the first is used: ", file.Twice, "."},
 		{"There is no column ", file.Missing, "."},
@@ -195,4 +260,9 @@ func describe(s *session, name string, file *imports.File) {
 		}
 		s.Note("If the %s %s, add -map=%q. Otherwise the keys of blocked customers work again.", console.Plain(says), who, columns)
 	}
+}
+
+// keyBlock returns the block of the gateway's configuration with which it also finds keys where the clients of a system send them.
+func keyBlock(system imports.System) string {
+	return fmt.Sprintf("  key {\n    headers = [\"%s\", \"Authorization\", \"X-API-Key\"]\n    query   = %q\n  }", strings.Join(system.Headers, `", "`), system.Query)
 }

@@ -47,7 +47,7 @@ func (r *importRun) disableBlocked(ctx context.Context, items []map[string]any, 
 	if err != nil || len(blocked) == 0 {
 		return err
 	}
-	if !r.disable {
+	if !r.wish.disable {
 		for _, i := range blocked {
 			results[i].Error = "the customer is blocked in the file, but the key is enabled: add -disable to disable it"
 		}
@@ -59,7 +59,7 @@ func (r *importRun) disableBlocked(ctx context.Context, items []map[string]any, 
 		others[n] = maps.Clone(items[i])
 		delete(others[n], "enabled")
 	}
-	apart, err := r.engine.Import(ctx, others, true)
+	apart, err := r.engine.Import(ctx, others, true, r.wish.create)
 	if err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (r *importRun) blockedButEnabled(ctx context.Context, items []map[string]an
 	if len(asked) == 0 {
 		return nil, nil
 	}
-	answers, err := r.engine.Import(ctx, questions, true)
+	answers, err := r.engine.Import(ctx, questions, true, r.wish.create)
 	if err != nil {
 		return nil, err
 	}
@@ -112,15 +112,19 @@ func (r *importRun) blockedButEnabled(ctx context.Context, items []map[string]an
 	return found, nil
 }
 
-// question returns the question whether to import and disable so many keys.
+// question returns the question whether to make these changes.
 func (r *importRun) question(fresh int) string {
-	switch {
-	case r.disabled.n == 0:
-		return "Import " + plural(fresh, "key") + "?"
-	case fresh == 0:
-		return "Disable " + plural(r.disabled.n, "key") + "?"
+	var parts []string
+	for _, part := range []struct {
+		verb string
+		n    int
+	}{{"import", fresh - r.made.n}, {"create", r.made.n}, {"update", r.updated.n}, {"disable", r.disabled.n}} {
+		if part.n > 0 {
+			parts = append(parts, part.verb+" "+plural(part.n, "key"))
+		}
 	}
-	return fmt.Sprintf("Import %s, and disable %s?", plural(fresh, "key"), plural(r.disabled.n, "key"))
+	text := strings.Join(parts, ", and ")
+	return strings.ToUpper(text[:1]) + text[1:] + "?"
 }
 
 // nothing returns the beginning of a sentence which says that no key was changed.

@@ -57,6 +57,9 @@ func (r *importRun) noteOf(row *imports.Row) string {
 		keys.add(row.Name)
 		notes = append(notes, text)
 	}
+	if row.New {
+		note(&r.made, "a new key was created")
+	}
 	if r.deleted[row.Name] {
 		note(&r.returned, "a key of this name was deleted before")
 	}
@@ -81,6 +84,7 @@ func (r *importRun) noteNew() {
 		keys      someKeys
 		one, more string
 	}{
+		{r.made, "has no key in the file, and gets a new one", "have no key in the file, and get new ones"},
 		{r.returned, "was deleted here before, and would work again", "were deleted here before, and would work again"},
 		{r.weak, "has a key that looks easy to guess. Replace it first", "have keys that look easy to guess. Replace them first"},
 		{r.ended, "has a date in the file that is over. The engine refuses it, as long as you write no later expire_time",
@@ -96,6 +100,9 @@ func (r *importRun) noteNew() {
 		default:
 			r.Note("%d of them %s: %s.", say.keys.n, say.more, say.keys)
 		}
+	}
+	if r.updated.n > 0 {
+		r.Note("%s to update with the metadata in %s: %s.", plural(r.updated.n, "key"), r.name, r.updated)
 	}
 	if r.disabled.n > 0 {
 		r.Note("%s to disable, because the customer is blocked in %s: %s.", plural(r.disabled.n, "key"), r.name, r.disabled)

@@ -28,7 +28,8 @@ func (r *importRun) showRefused() {
 		r.Say("... and %d more: -report=FILE has all of them.", more)
 	}
 	if name := r.keyless.Name; name != "" {
-		r.Say("To create a new key for a customer, and a claim code for it, run these commands. The row then counts as imported:\n  %s\n  %s",
+		r.Say("To create a new key for a customer, and a claim code for it, run these commands. The row then counts as imported:\n  %s\n  %s\n"+
+			"For all rows whose key is empty, -create does that.",
 			r.commands.Write("keys/"+name, "role="+cmp.Or(r.keyless.Role, "ROLE")), r.commands.Apikeys("handover", name))
 	}
 }
@@ -62,6 +63,9 @@ func (row *ImportedRow) line(unit string) string {
 func (r *importRun) explain(ctx context.Context, row *imports.Row, fault string) string {
 	if strings.HasPrefix(fault, otherEnabled) && row.Item["enabled"] == true {
 		return "the key is disabled in the engine, and an import enables none. To enable it, type: " + r.commands.Write("keys/"+row.Name, "enabled=true")
+	}
+	if strings.HasPrefix(fault, "scopes") && r.file.Column(imports.FieldScopes) != "" {
+		return fmt.Sprintf("%s. They are from the column %s: if it has no scopes, leave it out by -map=scopes=", fault, r.file.Column(imports.FieldScopes))
 	}
 	if strings.Contains(fault, " for good") {
 		return endedForGood

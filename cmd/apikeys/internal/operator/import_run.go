@@ -50,6 +50,7 @@ type ImportSummary struct {
 	Created   int           `json:"created"`
 	Unchanged int           `json:"unchanged"`
 	Disabled  int           `json:"disabled"`
+	Updated   int           `json:"updated"`
 	Failed    int           `json:"failed"`
 	Refused   []ImportedRow `json:"refused"`
 }
@@ -59,6 +60,7 @@ type importRun struct {
 	*session
 	file *imports.File
 	name string
+	wish *importWish
 	// report is nil if none was asked for.
 	report *importReport
 	// counts has the number of rows with each result, in the present pass.
@@ -73,10 +75,9 @@ type importRun struct {
 	// offs are the new keys that are disabled, and ending those that end later, because the file
 	// says that their customers are blocked.
 	offs, ending someKeys
-	// disable is the flag -disable. disabled are the keys that were disabled by it in the present
-	// pass, or would be.
-	disable  bool
-	disabled someKeys
+	// disabled and updated are the keys that -disable and -update have changed in the present pass, or would.
+	// made are those that -create has made.
+	disabled, updated, made someKeys
 	// blocked is the number of rows that were refused because -disable was not given.
 	blocked int
 	// refused has the first maxProblems rows that were refused, or all of them if the
@@ -85,7 +86,8 @@ type importRun struct {
 }
 
 // all says what would happen, asks whether to go on, and imports the rows.
-func (r *importRun) all(ctx context.Context, wish *importWish) error {
+func (r *importRun) all(ctx context.Context) error {
+	wish := r.wish
 	defer func() { _ = r.report.close() }() // for returns before the end, which checks the error
 	if wish.try {
 		if err := r.report.begin(); err != nil {
@@ -102,7 +104,7 @@ func (r *importRun) all(ctx context.Context, wish *importWish) error {
 	if wish.try {
 		return r.end(true)
 	}
-	if fresh+r.disabled.n > 0 && !wish.yes {
+	if fresh+r.disabled.n+r.updated.n > 0 && !wish.yes {
 		ok, err := r.Ask(r.question(fresh), "-yes")
 		if ctx.Err() != nil {
 			return nothingImported(ctx, nil)
@@ -115,7 +117,7 @@ func (r *importRun) all(ctx context.Context, wish *importWish) error {
 			return nil
 		}
 	}
-	if fresh+r.disabled.n == 0 && r.report == nil {
+	if fresh+r.disabled.n+r.updated.n == 0 && r.report == nil {
 		return r.end(false)
 	}
 	if err := r.report.begin(); err != nil {
@@ -142,16 +144,19 @@ func nothingImported(ctx context.Context, err error) error {
 func (r *importRun) end(try bool) error {
 	unwritten := r.report.close()
 	summary := ImportSummary{
-		File: r.name, DryRun: try, Created: r.counts[importCreated], Unchanged: r.counts[importUnchanged], Disabled: r.disabled.n,
+		File: r.name, DryRun: try, Created: r.counts[importCreated], Unchanged: r.counts[importUnchanged], Disabled: r.disabled.n, Updated: r.updated.n,
 		Failed: r.counts[importFailed], Refused: append([]ImportedRow{}, r.refused...),
 	}
 	if done, err := r.Data(summary); err != nil {
 		return err
 	} else if !done && !try {
-		before := summary.Unchanged + r.counts[importDisabled]
+		before := summary.Unchanged + r.counts[importDisabled] + r.updated.n
 		r.Say("Imported %s; %d were there before, and %s refused.", plural(summary.Created, "key"), before, console.Subject(summary.Failed, "row", "was", "were"))
 		if r.disabled.n > 0 {
 			r.Say("Disabled %s.", plural(r.disabled.n, "key"))
+		}
+		if r.updated.n > 0 {
+			r.Say("Updated the metadata of %s.", plural(r.updated.n, "key"))
 		}
 	}
 	if try {
@@ -171,6 +176,7 @@ func (r *importRun) end(try bool) error {
 func (r *importRun) pass(ctx context.Context, try bool) error {
 	r.counts, r.refused, r.keyless = map[string]int{}, nil, imports.Row{}
 	r.ended, r.weak, r.returned = someKeys{}, someKeys{}, someKeys{}
+	r.updated, r.made = someKeys{}, someKeys{}
 	r.offs, r.ending, r.disabled, r.blocked = someKeys{}, someKeys{}, someKeys{}, 0
 	what := "%d rows imported ..."
 	if try {
@@ -242,7 +248,10 @@ func (r *importRun) send(ctx context.Context, batch []imports.Row, try bool) err
 	var results []engine.ImportResult
 	if len(items) > 0 {
 		var err error
-		if results, err = r.engine.Import(ctx, items, try); err == nil {
+		if results, err = r.engine.Import(ctx, items, try, r.wish.create); err == nil {
+			err = r.updateMetadata(ctx, items, results, try)
+		}
+		if err == nil {
 			err = r.disableBlocked(ctx, items, results, try)
 		}
 		if err == nil && r.deleted == nil && slices.ContainsFunc(results, func(one engine.ImportResult) bool { return one.Result == importCreated }) {
@@ -260,6 +269,9 @@ func (r *importRun) send(ctx context.Context, batch []imports.Row, try bool) err
 		}
 		if results[0].Result == importFailed {
 			results[0].Error = r.explain(ctx, &batch[i], results[0].Error)
+		}
+		if row := &batch[i]; row.New && !try && results[0].Result == importCreated && row.Item["enabled"] != false {
+			r.wish.created = append(r.wish.created, recipient{name: row.Name})
 		}
 		r.settle(&batch[i], results[0].Result, results[0].Error)
 		results = results[1:]
@@ -305,6 +317,8 @@ func (r *importRun) settle(row *imports.Row, result, fault string) {
 		} else if row.Repeats > 0 {
 			done.Note = fmt.Sprintf("the same as %s %d", strings.ToLower(r.file.Unit), row.Repeats)
 		}
+	case importUpdated:
+		r.updated.add(row.Name)
 	case importCreated:
 		done.Note = r.noteOf(row)
 	}
