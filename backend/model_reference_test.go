@@ -62,6 +62,9 @@ func (r refRole) next(last time.Time) time.Time {
 	if r.daily == 0 {
 		return last.Add(r.period)
 	}
+	if r.period > 0 {
+		last = last.Add(r.period - 2*time.Hour - time.Second)
+	}
 	zone := r.zone
 	if zone == nil {
 		zone = time.UTC

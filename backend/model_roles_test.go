@@ -36,6 +36,7 @@ var modelRoles = []modelRole{
 	{object{"scopes": []any{"a"}, "max_accepted_versions": 2}, refRole{overlap: time.Hour, maxOverlap: 12 * time.Hour, rollback: 4 * time.Hour, accepted: 2, keep: 4, scopes: []string{"a"}}},
 	{object{"rotation_schedule": "0 6 * * *"}, refRole{overlap: time.Hour, maxOverlap: 12 * time.Hour, rollback: 4 * time.Hour, daily: 6 * time.Hour, accepted: 3, keep: 4}},
 	{object{"rotation_schedule": "CRON_TZ=Europe/Berlin 30 2 * * *"}, refRole{overlap: time.Hour, maxOverlap: 12 * time.Hour, rollback: 4 * time.Hour, daily: 150 * time.Minute, zone: berlin, accepted: 3, keep: 4}},
+	{object{"rotation_period": "48h", "rotation_schedule": "0 6 * * *"}, refRole{overlap: time.Hour, maxOverlap: 12 * time.Hour, rollback: 4 * time.Hour, period: 48 * time.Hour, daily: 6 * time.Hour, accepted: 3, keep: 4}},
 	{object{"rotation_period": "24h", "rotation_jitter": 20}, refRole{overlap: time.Hour, maxOverlap: 12 * time.Hour, rollback: 4 * time.Hour, period: 24 * time.Hour, jitter: 20, accepted: 3, keep: 4}},
 	{object{"rotation_period": "24h", "disable_automated_rotation": true}, refRole{overlap: time.Hour, maxOverlap: 12 * time.Hour, rollback: 4 * time.Hour, period: 24 * time.Hour, manual: true, accepted: 3, keep: 4}},
 	{object{"overlap_scopes": []any{"a"}, "extend_until_drained": true}, refRole{overlap: time.Hour, maxOverlap: 12 * time.Hour, rollback: 4 * time.Hour, drain: true, accepted: 3, keep: 4, late: []string{"a"}}},
@@ -156,6 +157,21 @@ func (x *modelMachine) rotateRole() {
 		x.rounds[role]++
 		x.cutOver[role] = cutsOver
 	}
+	if x.jobs[role] && x.fault == nil && rapid.IntRange(0, 4).Draw(x.T, "halt") == 0 {
+		x.haltRotation(role)
+	}
+}
+
+// haltRotation pauses the rotation of a role, so that a tick leaves its keys alone, and then stops it.
+func (x *modelMachine) haltRotation(role string) {
+	act := func(action string, status int) {
+		x.ask(logical.UpdateOperation, "roles/"+role+"/rotate", object{fieldAction: action}, func(*reference) int { return status })
+	}
+	act("pause", http.StatusOK)
+	x.jobs[role] = false
+	x.tick()
+	act("stop", http.StatusOK)
+	act("resume", http.StatusBadRequest)
 }
 
 // askJob asks the engine whether a rotation of the role is under way, after a failure of

@@ -94,7 +94,7 @@ func (k *refKey) lastChance(r refRole) (last, final time.Time) {
 		return time.Time{}, time.Time{}
 	}
 	interval := r.period
-	if r.daily > 0 {
+	if r.daily > 0 && r.period == 0 {
 		interval = wholeDay
 	}
 	life := active.expire.Sub(active.activated)
