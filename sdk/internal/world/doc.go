@@ -16,7 +16,11 @@
 // # Steps of the world
 //
 //	rotate [overlap=1h]     make the next version, and accept the former one for this time
-//	revoke                  refuse every version
+//	revoke                  refuse every version ("revoke current": only that, and make a new one)
+//	rollback                make the previous version current again, if it is accepted
+//	precaution              rotate with the overlap of holders, to end all older versions
+//	page                    a person exchanges the current key on the page, and keeps the new one
+//	install                 that person uses it, if it is still accepted
 //	ttl 60s                 the time until the next look, in answers of the engine
 //	refuse /path            answer 401 there, whatever the key is
 //	announce                say in answers when the presented version ends
@@ -58,13 +62,15 @@
 //
 // A step may begin with the name of the program that takes it, as in "nightly: send".
 // Steps between "repeat 6" and "done" are taken that often, or as often as the environment
-// variable WORLD_REPEAT says.
+// variable WORLD_REPEAT says. "random 40 days seed=1" stands for that many days with random steps, or
+// for WORLD_DAYS with WORLD_SEED.
 //
 // # Checks
 //
 //	= 200 with any          any version of the key
 //	rotated                 another version has become the current one since the last such check
 //	thief_refused           the version that the thief has is refused
+//	old_refused             all versions from before the last precaution are refused
 //	looks <= 2              how often the engine was asked for the key since the last check
 //	confirmed = 2           which versions were confirmed so far
 package world

@@ -5,37 +5,44 @@ package world
 import (
 	"encoding/json"
 	"net/http"
+	"slices"
 	"time"
 )
 
 // Whoever has an API key can look it up and exchange it, without a token.
 
-// current returns the number of the current version. The caller holds the lock.
-func (w *World) current() int {
-	n := len(w.versions)
-	for w.versions[n-1].pending || w.versions[n-1].forgotten {
-		n--
-	}
-	return n
-}
-
-// restore forgets the current version, as a restored snapshot does.
+// restore forgets the current version, as a restored snapshot does. The caller holds the lock, as for
+// all that changes the versions.
 func (w *World) restore() {
-	last := &w.versions[w.current()-1]
-	last.forgotten, last.revoked = true, true
-	w.versions[w.current()-1].ends = time.Time{}
+	w.versions[w.current-1].revoked = true
+	w.current = w.previous
+	w.versions[w.current-1].ends = time.Time{}
 }
 
-// promote makes the pending version the current one. The overlap of the one before it begins. The
-// caller holds the lock.
-func (w *World) promote(overlap time.Duration) {
-	old, next := &w.versions[w.current()-1], &w.versions[len(w.versions)-1]
-	if ends := w.clock().Add(overlap); old.ends.IsZero() || ends.Before(old.ends) {
-		old.ends = ends
+// offered returns the number of the version that waits for its first use, or 0.
+func (w *World) offered() int {
+	return slices.IndexFunc(w.versions, func(v version) bool { return v.pending }) + 1
+}
+
+// activate makes a version the current one. The overlap begins for the one before it, and for an offered one.
+func (w *World) activate(n int, overlap time.Duration) {
+	for i := range w.versions {
+		v := &w.versions[i]
+		if ends := w.clock().Add(overlap); (i+1 == w.current || v.pending) && (v.ends.IsZero() || ends.Before(v.ends)) {
+			v.ends = ends
+		}
+		v.pending = false
 	}
-	next.pending = false
-	if w.lifetime > 0 {
-		next.ends = w.clock().Add(w.lifetime)
+	w.previous, w.current = w.current, n
+	if w.versions[n-1].ends = (time.Time{}); w.lifetime > 0 {
+		w.versions[n-1].ends = w.clock().Add(w.lifetime)
+	}
+}
+
+// use notes a request with an accepted version.
+func (w *World) use(n int) {
+	if w.versions[n-1].pending {
+		w.activate(n, w.overlap)
 	}
 }
 
@@ -61,24 +68,24 @@ func refusal(text string) (any, int) {
 
 func (w *World) lookUp(n int) (any, int) {
 	data := object{"valid": true, "code": "VALID", "version": n}
-	if current := w.current(); n < current {
-		data["superseded_by"] = current
+	if n != w.current && n != w.offered() {
+		data["superseded_by"] = w.current
 	}
 	return object{"data": data}, http.StatusOK
 }
 
 // exchange answers with the version that takes the place of another one.
 func (w *World) exchange(n int) (any, int) {
-	got := max(n, w.current())
-	if n == w.current() {
-		if got = len(w.versions); !w.versions[got-1].pending {
-			for _, old := range w.versions[:n-1] {
-				if !old.revoked && w.clock().Before(old.ends) {
+	got := w.current
+	if n == w.current || n == w.offered() {
+		if got = w.offered(); got == 0 {
+			for i, old := range w.versions {
+				if i+1 != n && !old.revoked && w.clock().Before(old.ends) {
 					return refusal("this API key is new, and can be replaced after " + old.ends.UTC().Format(time.RFC3339))
 				}
 			}
 			w.versions = append(w.versions, version{pending: true})
-			got++
+			got = len(w.versions)
 		}
 	}
 	if got != n && w.versions[got-1].of == 0 {
@@ -89,10 +96,10 @@ func (w *World) exchange(n int) (any, int) {
 
 // steal lets a thief exchange the current version, and use what it gets first.
 func (w *World) steal() {
-	w.thief = w.current()
+	w.thief = w.current
 	if _, status := w.exchange(w.thief); status == http.StatusOK {
 		w.thief = len(w.versions)
-		w.promote(w.overlap)
+		w.use(w.thief)
 	}
 }
 
@@ -104,5 +111,5 @@ func (w *World) leaked(n int) {
 			ended[i+1], v.revoked, v.pending = true, true, false
 		}
 	}
-	w.versions = append(w.versions, version{})
+	w.rotate(w.overlap)
 }

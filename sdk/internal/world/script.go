@@ -5,6 +5,7 @@ package world
 import (
 	"cmp"
 	"fmt"
+	"net/http"
 	"os"
 	"regexp"
 	"strconv"
@@ -65,7 +66,7 @@ func NewSession(script string, w *World, advance func(time.Duration)) *Session {
 	if advance == nil {
 		advance = func(time.Duration) {}
 	}
-	return &Session{World: w, advance: advance, lines: repeated(script)}
+	return &Session{World: w, advance: advance, lines: repeated(randomised(script))}
 }
 
 var loop = regexp.MustCompile(`(?ms)^repeat ([0-9]+)\n(.*?)^done\n`)
@@ -207,7 +208,7 @@ func (s *Session) stepOf(line string) (*Command, error) {
 	case "disk":
 		return &Command{Do: verb, Text: rest[0]}, nil
 	case "redeem":
-		c := &Command{Do: verb, Kind: strings.Join(rest, " "), Text: s.World.code()}
+		c := &Command{Do: verb, Kind: strings.Join(rest, " "), Text: s.World.code(len(rest) > 0)}
 		if s.fails = want == "failed"; s.fails {
 			s.check = func(r Result) error { return differ("redeemed", strconv.FormatBool(r.Error == ""), "false") }
 		}
@@ -281,7 +282,22 @@ func (w *World) step(verb string, rest []string, line string) error {
 	case "rotate":
 		w.rotate(period(time.Hour))
 	case "revoke":
-		w.revoke()
+		w.revoke(arg == "current")
+	case "precaution":
+		w.old = len(w.versions)
+		w.rotate(w.overlap)
+	case "rollback":
+		if w.accepts(Key(w.previous)) > 0 {
+			w.activate(w.previous, w.overlap)
+		}
+	case "page":
+		if _, status := w.exchange(w.current); status == http.StatusOK {
+			w.onPage = w.offered()
+		}
+	case "install":
+		if w.accepts(Key(w.onPage)) > 0 {
+			w.use(w.onPage)
+		}
 	case "restore":
 		w.restore()
 	case "thief":
@@ -296,7 +312,7 @@ func (w *World) step(verb string, rest []string, line string) error {
 		w.overlap = period(0)
 	case "lifetime":
 		w.lifetime = period(0)
-		w.versions[w.current()-1].ends = w.clock().Add(w.lifetime)
+		w.versions[w.current-1].ends = w.clock().Add(w.lifetime)
 	case "refuse":
 		w.odd = arg
 	case "redirect":
@@ -335,13 +351,19 @@ func (w *World) turn(how string) {
 func (w *World) verify(what, arg, line string) error {
 	switch what {
 	case "rotated":
-		if w.current() == w.seen {
+		if w.current == w.seen {
 			return fmt.Errorf("version %d is still the current one", w.seen)
 		}
-		w.seen = w.current()
+		w.seen = w.current
 	case "thief_refused":
 		if w.accepts(Key(w.thief)) != 0 {
 			return fmt.Errorf("the thief's version %d is accepted", w.thief)
+		}
+	case "old_refused":
+		for n := 1; n <= w.old; n++ {
+			if w.accepts(Key(n)) != 0 {
+				return fmt.Errorf("version %d is accepted after the overlap of a precaution", n)
+			}
 		}
 	case "looks":
 		most, err := strconv.Atoi(strings.TrimPrefix(arg, "<= "))

@@ -22,6 +22,8 @@ type World struct {
 
 	mu       sync.Mutex
 	versions []version
+	current  int // the number of the current version
+	previous int // and of the one that was current before it
 	ttl      time.Duration
 	odd      string // the path that refuses every key
 	foreign  string // the path that redirects to another host
@@ -37,6 +39,8 @@ type World struct {
 	lifetime time.Duration // of each new version; zero for ever
 	leads    bool          // whether the engine redirects to another host
 	thief    int           // the version that a thief has
+	onPage   int           // the version that a person got on the page last
+	old      int           // the last version from before a precaution
 	seen     int           // the current version at the last check of rotated
 
 	looks     int
@@ -51,28 +55,29 @@ type version struct {
 	revoked bool
 	pending bool // whether it waits for its first use
 	of      int  // the version whose holder has asked for it; 0 for none
-
-	forgotten bool // whether it was made after the snapshot that was restored
 }
 
 // NewWorld returns a world with version 1 of its key. clock returns the time there.
 func NewWorld(clock func() time.Time) *World {
-	return &World{clock: clock, versions: []version{{}}, ttl: time.Hour, lose: map[string]int{}, codes: map[string]int{}}
+	return &World{clock: clock, versions: []version{{}}, current: 1, ttl: time.Hour, lose: map[string]int{}, codes: map[string]int{}}
 }
 
 // Key returns the API key of a version.
 func Key(version int) string { return fmt.Sprintf("world-secret-of-version-%d", version) }
 
-// rotate makes the next version, and accepts the former one for the overlap. The caller holds the
-// lock, as for all that changes the versions.
+// rotate makes the next version, and accepts the former one for the overlap. The caller holds the lock.
 func (w *World) rotate(overlap time.Duration) {
-	if !w.versions[len(w.versions)-1].pending {
-		w.versions = append(w.versions, version{pending: true})
-	}
-	w.promote(overlap)
+	w.versions = append(w.versions, version{})
+	w.activate(len(w.versions), overlap)
 }
 
-func (w *World) revoke() {
+// revoke ends all versions, or only the current one, which gets a successor.
+func (w *World) revoke(current bool) {
+	if current {
+		w.versions[w.current-1].revoked = true
+		w.rotate(w.overlap)
+		return
+	}
 	for i := range w.versions {
 		w.versions[i].revoked = true
 	}
@@ -145,9 +150,7 @@ func (w *World) api(rw http.ResponseWriter, r *http.Request) {
 		rw.WriteHeader(http.StatusUnauthorized)
 		return
 	}
-	if w.versions[used-1].pending {
-		w.promote(w.overlap)
-	}
+	w.use(used)
 	if ends := w.versions[used-1].ends; w.announce && !ends.IsZero() {
 		rw.Header().Set("X-Key-Ends", ends.UTC().Format(http.TimeFormat))
 	}
@@ -219,7 +222,7 @@ type object = map[string]any
 func (w *World) creds(r *http.Request) object {
 	w.mu.Lock()
 	w.looks++
-	current, ttl := w.current(), int(w.ttl/time.Second)
+	current, ttl := w.current, int(w.ttl/time.Second)
 	w.mu.Unlock()
 	w.wait(r)
 	return object{"data": object{"api_key": Key(current), "key_id": "WorldKeyOne1", "version": current, "ttl": ttl, "overlap_period": 3600}}
@@ -252,13 +255,17 @@ func (w *World) claim(r *http.Request) (answer any, status int) {
 	return object{"data": object{"api_key": Key(version), "key_id": "WorldKeyOne1", "version": version}}, http.StatusOK
 }
 
-// code makes a claim code for the current version.
-func (w *World) code() string {
+// code makes a claim code for the current version. That of a link is for the offered one, if there is one.
+func (w *World) code(link bool) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.made++
-	code := fmt.Sprintf("claim_%d_%d", w.current(), w.made)
-	w.codes[code] = w.current()
+	n := w.current
+	if link && w.offered() > 0 {
+		n = w.offered()
+	}
+	code := fmt.Sprintf("claim_%d_%d", n, w.made)
+	w.codes[code] = n
 	return code
 }
 
