@@ -191,7 +191,7 @@ func (x *modelMachine) redeem() {
 }
 
 // handOver requests two codes that an operator passes on, and redeems both. Only the second
-// one works, and gives the current version.
+// one works, and gives the offered version, or else the current one.
 func (x *modelMachine) handOver() {
 	name := x.name()
 	if x.fault != nil {
@@ -220,7 +220,13 @@ func (x *modelMachine) handOver() {
 	}
 	redeem(superseded, http.StatusBadRequest)
 	a := redeem(code, http.StatusOK)
-	if _, v := x.ref.keys[name].served(x.now()); v == nil || number(x, a.data[fieldVersion]) != v.number {
+	_, v := x.ref.keys[name].served(x.now())
+	if offered := x.ref.keys[name].in("pending"); offered.offered() {
+		if _, doubtful := x.m.stored(x.ref.keys[name].id).Doubtful(offered.number); !doubtful { // the model knows no networks
+			v = offered
+		}
+	}
+	if v == nil || number(x, a.data[fieldVersion]) != v.number {
 		x.Fatalf("a hand-over of %s is answered %s", name, a)
 	}
 	x.ref.heard(x.ref.keys[name], number(x, a.data[fieldVersion]), false)
