@@ -5,6 +5,7 @@ package verifier
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -25,6 +26,9 @@ type Router struct {
 type route struct {
 	prefix string // with the underscore that follows it
 	to     *Verifier
+	// head is headOf(prefix), and mask has the bits of it that prefix fills. Comparing these is cheaper than
+	// comparing texts.
+	head, mask uint64
 }
 
 // ByPrefix returns a Router that gives each key to the verifier with the longest prefix that matches.
@@ -41,7 +45,7 @@ func ByPrefix(verifiers map[string]*Verifier) (*Router, error) {
 			if err := CheckPrefix(prefix); err != nil {
 				return nil, err
 			}
-			r.routes = append(r.routes, route{prefix + "_", v})
+			r.routes = append(r.routes, route{prefix: prefix + "_", to: v, head: headOf(prefix + "_"), mask: 1<<(8*(len(prefix)+1)) - 1})
 		}
 		if v == nil {
 			return nil, fmt.Errorf("prefix %q has no verifier", prefix)
@@ -75,19 +79,39 @@ func (r *Router) For(apiKey string) *Verifier {
 }
 
 func (r *Router) match(apiKey string) *Verifier {
+	head := headOf(apiKey)
 	for i := range r.routes {
-		if strings.HasPrefix(apiKey, r.routes[i].prefix) {
-			return r.routes[i].to
+		if at := &r.routes[i]; head&at.mask == at.head && (len(at.prefix) <= 8 || strings.HasPrefix(apiKey, at.prefix)) {
+			return at.to
 		}
 	}
 	return nil
 }
 
+// headOf returns the first 8 bytes of s, filled up with zeros.
+func headOf(s string) uint64 {
+	var head [8]byte
+	if len(s) >= 8 {
+		return binary.LittleEndian.Uint64([]byte(s[:8]))
+	}
+	copy(head[:], s)
+	return binary.LittleEndian.Uint64(head[:])
+}
+
 // Verify is [Verifier.Verify] of the verifier that apiKey belongs to. A key that belongs to none is
 // refused like an unknown one.
-func (r *Router) Verify(ctx context.Context, apiKey string, check Check) (Result, error) {
-	if v := r.For(apiKey); v != nil {
-		return v.Verify(ctx, apiKey, check)
+func (r *Router) Verify(ctx context.Context, apiKey string, check Check) (result Result, err error) {
+	v := r.match(apiKey)
+	if v == nil {
+		v = r.For(apiKey)
+	}
+	if v != nil {
+		// Not v.Verify: copying its arguments and its result would cost a tenth of a hit.
+		now, ok := v.byShortcut(apiKey, &check, &result)
+		if ok {
+			return result, nil
+		}
+		return v.verifySlowly(ctx, apiKey, check, now)
 	}
 	if _, err := token.Parse(token.Unwrap(apiKey)); err != nil {
 		return Result{Verdict: Refused, Code: record.CodeMalformed}, nil

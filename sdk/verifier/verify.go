@@ -31,25 +31,36 @@ const (
 // to a question that was asked after the call of Verify, because an answer of at most 5
 // seconds ago said that it belongs to no key, or because no key can look like it.
 func (v *Verifier) Verify(ctx context.Context, apiKey string, check Check) (result Result, err error) {
-	// Read the clock first: the instruction for it waits for all instructions before
-	// it.
-	now := v.now()
-	if f := v.feed.Load(); now < f.good {
-		own := check.Source == "" || check.Source == v.config.Source
-		if under, key, version, noted := v.shortcuts.accept(apiKey, &check, f, now, own); under != nil {
-			if !own {
-				v.usage.hit(key, version, check.Source, now, f.networkOf(check.SourceIP))
-			} else if !noted {
-				v.usage.noteNetwork(key, version, f.networkOf(check.SourceIP))
-			}
-			// Set one by one: a copy of the whole struct would have to wait for these
-			// writes.
-			result.Verdict, result.Code, result.State, result.Scopes = Accepted, record.CodeValid, under.state, under.scopes
-			result.Key, result.Version = key, version
-			return result, nil
-		}
+	now, ok := v.byShortcut(apiKey, &check, &result)
+	if ok {
+		return result, nil
 	}
 	return v.verifySlowly(ctx, apiKey, check, now)
+}
+
+// byShortcut sets result and returns true if a shortcut accepts the key. now is when it was called.
+func (v *Verifier) byShortcut(apiKey string, check *Check, result *Result) (now mono, ok bool) {
+	// Read the clock first: the instruction for it waits for all instructions before
+	// it.
+	now = v.now()
+	f := v.feed.Load()
+	if now >= f.good {
+		return now, false
+	}
+	own := check.Source == "" || check.Source == v.config.Source
+	under, key, version, noted := v.shortcuts.accept(apiKey, check, f, now, own)
+	switch {
+	case under == nil:
+		return now, false
+	case !own:
+		v.usage.hit(key, version, check.Source, now, f.networkOf(check.SourceIP))
+	case !noted:
+		v.usage.noteNetwork(key, version, f.networkOf(check.SourceIP))
+	}
+	// Set one by one: a copy of the whole struct would have to wait for these writes.
+	result.Verdict, result.Code, result.State, result.Scopes = Accepted, record.CodeValid, under.state, under.scopes
+	result.Key, result.Version = key, version
+	return now, true
 }
 
 func accepted(key *record.Record, version *record.Version, state record.State, scopes []string) Result {
