@@ -75,7 +75,7 @@ func (c *call) versionsAnswer(ctx context.Context, k *keyring.Key, now time.Time
 		one := response.Version{
 			Number: v.Number, State: v.StateAt(now).String(), Fingerprint: c.store.Fingerprint(&v), SupersededBy: v.SupersededBy, Reason: v.Reason,
 			Created: v.CreatedTime, Activated: v.ActivatedTime, OverlapEnds: v.OverlapEnds, Until: v.AcceptedUntil, Expires: v.ExpireTime,
-			Ended: v.EndedAt(now), Restorable: v.RestorableEnd(now), Used: used.LastUsed, Uses: int64(min(used.Count, math.MaxInt64)),
+			Ended: v.EndedAt(now), Restorable: v.RestorableEnd(now), Used: used.Used(), Uses: int64(min(used.Count, math.MaxInt64)),
 		}
 		if v.State == keyring.StatePending {
 			one.Promotes = v.PromoteTime()

@@ -125,9 +125,6 @@ func (x *modelMachine) exchange() {
 	case k == nil:
 		return
 	case a.status == http.StatusBadRequest:
-		if code, _, v := x.ref.verdict(x.now(), ask); v != nil && code != "VALID" {
-			k.refuse(code, 1)
-		}
 	case a.status == http.StatusOK && number(x, a.data[fieldVersion]) != version:
 		x.Fatalf("%s answers %v, the model says version %d", path, a.data, version)
 	case path == lookupSelfPattern:

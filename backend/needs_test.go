@@ -151,9 +151,9 @@ func TestAnotherClientProvesNothing(t *testing.T) {
 		m.flush()
 		m = m.reopen()
 	}
-	m.write("confirm/acme", object{"instance": "nightly", "version": 2})
-	if got := m.why("RETIRED") + ", " + m.needs(); got != "false none, safe none" {
-		t.Errorf("the second client says that it has changed: %s", got)
+	m.pass(4 * time.Hour)
+	if got := m.refusedClients() + m.needs(); got != "safe none" {
+		t.Errorf("a day after the refusal: %s", got)
 	}
 }
 
@@ -416,7 +416,7 @@ func TestALeakedVersionIsNotLetIn(t *testing.T) {
 		rotate      string
 		decide      string
 	}{
-		"FORBIDDEN_SOURCE": {object{"bound_cidrs": "203.0.113.0/24"}, object{"source_ip": "198.51.100.66"}, "true handover", "true investigate"},
+		"FORBIDDEN_SOURCE": {object{"bound_cidrs": "203.0.113.0/24"}, object{"source_ip": "198.51.100.66"}, "true investigate", "true investigate"},
 		"DISABLED":         {object{"enabled": false}, nil, "true investigate", "true investigate"},
 		"EXPIRED":          {object{"expire_time": epoch.Add(time.Minute).Format(time.RFC3339)}, nil, "true investigate", "true investigate"},
 	} {

@@ -202,7 +202,7 @@ func TestANightlyJobIsNamed(t *testing.T) {
 	}
 	r := m.read("rollovers/acme")
 	laggards := toJSON(r["laggards"])
-	if !strings.Contains(laggards, "192.0.2.0/24") || strings.Count(laggards, "/24") != 1 || r["health"] != "on_track" || r["clients"] != clientsSafe {
+	if !strings.Contains(laggards, "192.0.2.0/24") || strings.Count(laggards, "/24") != 1 || r["health"] != "on_track" || r["clients"] != "safe" {
 		t.Errorf("the rollover is %s", toJSON(r))
 	}
 	use(v2, "203.0.113.7")
@@ -210,14 +210,14 @@ func TestANightlyJobIsNamed(t *testing.T) {
 	if left := list(t, m.read("rollovers/acme")["laggards"]); len(left) != 0 {
 		t.Errorf("two days later, the laggards are %s", toJSON(left))
 	}
-	m.clock.Advance(96 * time.Hour)
+	m.clock.Advance(156 * time.Hour)
 	use(v2, "203.0.113.7")
 	use(v1, "192.0.2.7")
 	for range 4 {
 		use(v2, "203.0.113.7")
 	}
 	r = m.read("rollovers/acme")
-	if r["health"] != "at_risk" || r["clients"] != clientsLate || !strings.Contains(toJSON(r["evidence"]), "0 of 1 sources have moved") {
+	if r["health"] != "at_risk" || r["clients"] != "late" || !strings.Contains(toJSON(r["evidence"]), "0 of 1 sources have moved") {
 		t.Errorf("late in the overlap, the rollover is %s", toJSON(r))
 	}
 }

@@ -99,13 +99,20 @@ func (b *Backend) identify(ctx context.Context, c *call) (*logical.Response, err
 		} else if verdict.Code != record.CodeValid && k.Deleted.IsZero() {
 			lacks := missingScopes(verdict.Scopes, query.Scopes)
 			one := s.Judge(refusals.Refusal{Code: verdict.Code, Version: verdict.Version, SourceIP: query.SourceIP, Scopes: lacks, Last: now})
-			id.Remedy, id.Decision = remedyOf(one.Help, one.Period, one.Mark), decisionOf(&one)
+			id.Remedy, id.Decision = remedyOf(one.Advice), decisionOf(&one)
+		} else {
+			id.Remedy = remedyOf(s.OfAccepted())
 		}
 	} else {
 		c.warn("the api_key has the id of this key and none of its secrets: it is mistyped, cut off, made up, or of a version that is forgotten")
+		id.Remedy = remedyOf(s.Judge(refusals.Refusal{Code: record.CodeNotFound, Last: now}).Advice)
 	}
 	if k.Deleted.IsZero() { // the use of a deleted key is not counted
-		id.RoleEnabled, id.Refusals, id.Since = new(!s.Role.Disabled), c.refusalsByCode(s), c.refusals.Since(now)
+		judged := c.judged(s)
+		id.RoleEnabled, id.Refusals, id.Since = new(!s.Role.Disabled), c.refusalsByCode(s, judged), c.refusals.Since(now)
+		if v := refusals.MostUrgent(judged); v != nil && v.Attention.Before(refusals.Attention(id.Attention)) {
+			id.Attention = string(v.Attention)
+		}
 	}
 	if active, ok := k.Active(); ok && !collected(&active) {
 		id.ClaimWebhook = c.hooks.Undelivered(k.ID)
@@ -261,6 +268,10 @@ func (b *Backend) whoseToken(ctx context.Context, c *call, presented string) (id
 	if err != nil || k != nil {
 		return identified{key: k, digest: digest}, err
 	}
+	if words := strings.Fields(token.Unwrap(presented)); len(words) > 1 && strings.EqualFold(words[len(words)-2], "Bearer") {
+		c.warn("the api_key was taken from behind the word Bearer, which is no part of it: verify refuses it with that word")
+		return b.whoseToken(ctx, c, words[len(words)-1])
+	}
 	parts := strings.Split(token.Unwrap(presented), "_")
 	for i := len(parts) - 1; i > 0 && i > len(parts)-4; i-- {
 		if !token.ValidID(parts[i]) {
@@ -294,8 +305,8 @@ func keyIdentity(k *keyring.Key, now time.Time) response.Identity {
 }
 
 // refusalsByCode returns by code how often a key was refused, and when last. For the last day it also
-// says whether a client needs help: the one that was refused last of those that do.
-func (c *call) refusalsByCode(s *refusals.Subject) map[string]response.Refusal {
+// says whether a client needs help: the most urgent one, and of those the one that was refused last.
+func (c *call) refusalsByCode(s *refusals.Subject, judged []refusals.Verdict) map[string]response.Refusal {
 	counted := usage.Refusals(s.Use)
 	if n, last := c.sightings.detector.WrongSecrets(s.Key.ID); n > 0 {
 		counted[record.CodeNotFound] = usage.RefusalCount{Count: n, Last: last}
@@ -304,7 +315,6 @@ func (c *call) refusalsByCode(s *refusals.Subject) map[string]response.Refusal {
 	for code, r := range counted {
 		all[string(code)] = response.Refusal{Count: r.Count, Last: r.Last}
 	}
-	judged := c.judged(s)
 	for _, standing := range []bool{false, true} {
 		for _, v := range slices.Backward(judged) { // what comes later replaces others with its code
 			code := page.KnownRefusal(v.Code)
@@ -315,6 +325,10 @@ func (c *call) refusalsByCode(s *refusals.Subject) map[string]response.Refusal {
 				continue
 			}
 			one := refusalAnswer(&v)
+			if urgent := all[string(code)]; refusals.Attention(urgent.Attention).Before(v.Attention) {
+				one = urgent
+				one.Last = v.Last
+			}
 			one.Count, one.Standing = counted[code].Count, new(standing)
 			all[string(code)] = one
 		}

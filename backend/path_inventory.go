@@ -285,8 +285,8 @@ func (inv *inventory) addUse(ctx context.Context) {
 			row.Unread = true
 		}
 		for _, v := range use {
-			if v.LastUsed.After(row.Used) {
-				row.Used = v.LastUsed
+			if used := v.Used(); used.After(row.Used) {
+				row.Used = used
 			}
 		}
 		if all := rollover.Judge(row.key, inv.watch.Known(id, use), inv.now); len(all) > 0 {

@@ -68,7 +68,7 @@ func (o openRollovers) Judge(ctx context.Context, id string) (metrics.Rollover, 
 	if err != nil || len(all) == 0 {
 		return metrics.Rollover{Over: true}, err
 	}
-	return metrics.Rollover{Health: all[0].Report.Status, Ends: k.NextEnd(now)}, nil
+	return metrics.Rollover{Health: all[0].Report.Status, Blocked: k.Blocked != "", Ends: k.NextEnd(now)}, nil
 }
 
 // incidentCounts returns how many incidents that are not closed are in each state.

@@ -32,8 +32,8 @@ func (b *Backend) pathRefusals() []*framework.Path {
 		},
 		HelpSynopsis: "Read which clients are refused, and why.",
 		HelpDescription: `Lists named keys that were refused in the last day, by Vault or a verifier, and would be
-refused again. Keys are omitted if their client was accepted from the same source since
-then.`,
+refused again. Keys are omitted once the source has moved to a newer version. attention
+says whether somebody is cut off.`,
 	}}
 }
 
@@ -80,10 +80,9 @@ func (b *Backend) readRefusals(ctx context.Context, c *call) (*logical.Response,
 		if s == nil {
 			continue
 		}
-		all := c.judged(s)
-		if i := slices.IndexFunc(all, func(v refusals.Verdict) bool { return v.Standing }); i >= 0 {
+		if v := refusals.MostUrgent(c.judged(s)); v != nil {
 			keys = append(keys, response.RefusedKey{
-				Name: s.Key.Name, KeyID: id, Role: s.Key.Role, Code: string(all[i].Reason), Metadata: s.Key.CustomMetadata, Refusal: refusalAnswer(&all[i]),
+				Name: s.Key.Name, KeyID: id, Role: s.Key.Role, Code: string(v.Reason), Metadata: s.Key.CustomMetadata, Refusal: refusalAnswer(v),
 			})
 		}
 	}

@@ -68,14 +68,14 @@ while a version is pending, or an old version is accepted or can be restored.`,
 			HelpDescription: `Shows which clients still use the old version of a key, and whether all of them will
 switch in time. health is one of these:
 
-on_track: all clients will probably use the new version by the deadline.
+on_track: all sources have moved to the new version, or there is still time.
 
 stalled: more than half of the overlap has passed, and most requests still use the old version.
 
-at_risk: some clients will probably still use the old version at the deadline.
+at_risk: 80% of the overlap or all of it has passed, and a source used the old version last.
 
-failed: clients were refused with the old version after its end, or the new one was
-never used.`,
+failed: a source was refused with the old version and has not moved since, or the old
+version has ended and the new one was never used.`,
 		},
 	}
 }
@@ -203,70 +203,11 @@ func (b *Backend) readRollover(ctx context.Context, c *call) (*logical.Response,
 		return nil, err
 	}
 	s := &refusals.Subject{Key: k, Role: r, Use: use, Suspects: named.of(k, now), Now: now}
-	needs := c.leftBehind(s, all)
+	need := s.Need(all, c.judged(s))
 	progress := rolloverAnswer(k.ID, all)
-	progress.Versions, progress.Clients, progress.Remedy = judgementsAnswer(s, all), needs.clients, remedyOf(needs.help, needs.period, needs.mark)
-	progress.HelpVersion, progress.HelpDeadline = needs.version, needs.deadline
+	progress.Versions, progress.Clients, progress.Remedy = judgementsAnswer(s, all), string(need.Clients), remedyOf(need.Advice)
+	progress.HelpVersion, progress.HelpDeadline = need.Version, need.Deadline
 	return responseOf(progress), nil
-}
-
-// The ways in which clients can be while their key is being replaced, from good to bad.
-const (
-	clientsSafe    = "safe"
-	clientsLate    = "late"
-	clientsMissing = "missing"
-	clientsRefused = "refused"
-)
-
-// needs says how the clients of an old version are, and what helps them.
-type needs struct {
-	clients  string
-	version  int
-	deadline time.Time
-	help     refusals.Help
-	period   time.Duration
-	mark     string
-}
-
-// leftBehind returns what the clients of old versions need. Of several old versions it is the one
-// whose clients need it first: they are refused, or will be with their next request, or soon.
-func (c *call) leftBehind(s *refusals.Subject, all []rollover.Judgement) needs {
-	first := needs{clients: clientsSafe, help: refusals.NoHelp}
-	worse := []string{clientsSafe, clientsLate, clientsMissing, clientsRefused}
-	judged := c.judged(s)
-	for _, l := range all {
-		v, _ := s.Key.Version(l.From)
-		one := needs{version: l.From, deadline: l.Deadline}
-		refused := slices.IndexFunc(judged, func(r refusals.Verdict) bool {
-			return r.Standing && r.Version == l.From && slices.Equal(r.By, []string{refusals.ByVersion})
-		})
-		switch {
-		case !l.Accepted && refused >= 0:
-			one.clients, one.help, one.period, one.mark = clientsRefused, judged[refused].Help, judged[refused].Period, judged[refused].Mark
-		case l.Accepted && l.Report.Status.WorseThan(rollover.OnTrack):
-			one.clients = clientsLate
-		case !l.Accepted && slices.ContainsFunc(l.Report.Laggards, func(b rollover.Laggard) bool {
-			return b.Source != "" && !b.LastUsed.Truncate(time.Millisecond).After(l.Deadline) // transitions are stored in milliseconds
-		}):
-			one.clients = clientsMissing
-		default:
-			continue
-		}
-		if one.clients != clientsRefused {
-			one.help, one.period = refusals.HandOver, s.Extension(l.From)
-			if one.period > 0 {
-				one.help = refusals.Extend
-			}
-			if mark, leaked := s.Suspects.Leaked(&v); leaked {
-				one.help, one.mark = s.HelpLeaked(mark), mark
-			}
-		}
-		rank := slices.Index(worse, one.clients) - slices.Index(worse, first.clients)
-		if rank > 0 || rank == 0 && one.deadline.Before(first.deadline) {
-			first = one
-		}
-	}
-	return first
 }
 
 // rolloverAnswer describes the rollovers of a key: in full the worst one, which is the first in
@@ -294,7 +235,7 @@ func judgementsAnswer(s *refusals.Subject, all []rollover.Judgement) (versions [
 			continue
 		}
 		v, _ := s.Key.Version(l.From)
-		mark, _ := s.Suspects.Leaked(&v)
+		mark, _ := s.Suspects.Tainted(s.Key, &v)
 		versions = append(versions, response.Leaving{
 			From: l.From, Health: string(l.Report.Status), Deadline: l.Deadline, Laggards: laggardsAnswer(l.Report.Laggards),
 			Period: seconds(s.Extension(l.From)), Incident: incident.IDOf(mark),

@@ -107,22 +107,21 @@ func (h *holder) from(c *call) string {
 	return text
 }
 
-// judge returns the verdict on a use of k by the holder. If k is refused from one of the addresses,
-// that is the SourceIP of the query.
-func (h *holder) judge(k *keyring.Key, limits keyring.Limits, now time.Time) (verdict record.Verdict, q record.Query) {
-	q.Digest = h.digest
+// judge returns the verdict on a use of k by the holder. It must be accepted from all addresses.
+func (h *holder) judge(k *keyring.Key, limits keyring.Limits, now time.Time) (verdict record.Verdict) {
+	q := record.Query{Digest: h.digest}
 	for _, q.SourceIP = range h.addresses {
 		if verdict = k.Verify(now, limits, q); verdict.Code != record.CodeValid {
 			break
 		}
 	}
-	return verdict, q
+	return verdict
 }
 
 // version returns the number of the version that the holder has. If the holder may not replace it,
 // the error is errNotHeld.
 func (h *holder) version(k *keyring.Key, r *role.Role, now time.Time) (int, error) {
-	verdict, _ := h.judge(k, r.Limits(), now)
+	verdict := h.judge(k, r.Limits(), now)
 	v, _ := k.Version(verdict.Version)
 	narrowed := !record.CoversAll(verdict.Scopes, k.GrantedScopes(r.Limits()))
 	if verdict.Code != record.CodeValid || !r.SelfRotation || k.Leased() || v.Imported || k.Exposed(v.Number) || narrowed {
@@ -149,8 +148,8 @@ func (h *holder) refusal(ctx context.Context, c *call, now time.Time) error {
 	return badInput("api_key is not a key that can be replaced here: it ended at %s", stamp(ended.Time))
 }
 
-// holderOf finds the key that the caller has. If the key is refused, that counts like a refused use;
-// otherwise it counts as no use. There is an error for each key that the caller may not replace.
+// holderOf finds the key that the caller has. That is no use, and no refusal of a client, but a
+// version that has ended raises the same alarms. There is an error for each key that the caller may not replace.
 func (b *Backend) holderOf(ctx context.Context, c *call) (*holder, error) {
 	if err := b.admitStranger(c); err != nil {
 		return nil, err
@@ -180,13 +179,14 @@ func (b *Backend) holderOf(ctx context.Context, c *call) (*holder, error) {
 		return nil, err
 	}
 	now := b.clock.Now()
-	var q record.Query
-	switch h.verdict, q = h.judge(h.key, limits, now); {
+	switch h.verdict = h.judge(h.key, limits, now); {
 	case h.verdict.Version == 0:
 		b.count("verifications", "", string(record.CodeNotFound), 1)
 		return nil, errNotHeld
 	case h.verdict.Code != record.CodeValid:
-		c.countVerdict(h.key, h.verdict, q, usage.SourceName("", c.req.Path), now)
+		if v, _ := h.key.Version(h.verdict.Version); hasEnded(h.key, h.verdict.Code, now) {
+			c.sightings.refused(now, now, h.key, &v, h.verdict.Code, usage.SourceName("", c.req.Path), 1)
+		}
 		b.count("verifications", h.key.Role, string(h.verdict.Code), 1)
 		return nil, h.refusal(ctx, c, now)
 	}

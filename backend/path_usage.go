@@ -133,12 +133,12 @@ func (b *Backend) readUsage(ctx context.Context, c *call) (*logical.Response, er
 				"count": s.Count, "refused": s.Refused,
 				"minutes": series(s.Minutes, time.Minute), "hours": series(s.Hours, time.Hour),
 			}
-			putTime(data, "last_used_time", s.LastUsed)
+			putTime(data, "last_used_time", s.AcceptedAtLatest())
 			data[fieldNetworks], data[fieldNetworksComplete] = clientsOf(s.Networks.Clients()), s.Networks.CompleteSince(since)
 			sources[shown[name]] = data
 		}
 		data := map[string]any{"use_count": v.Count, "refused": v.Refused, "sources": sources}
-		putTime(data, "last_used_time", v.LastUsed)
+		putTime(data, "last_used_time", v.Used())
 		versions[strconv.Itoa(number)] = data
 	}
 	return &logical.Response{Data: map[string]any{

@@ -15,13 +15,11 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
-// remedyOf returns what helps a client. mark is that of the incident that names its version.
-func remedyOf(help refusals.Help, period time.Duration, mark string) response.Remedy {
-	remedy := response.Remedy{Help: string(help), Incident: incident.IDOf(mark)}
-	if help == refusals.Extend {
-		remedy.Period = seconds(period)
+// remedyOf returns what helps a client.
+func remedyOf(a refusals.Advice) response.Remedy {
+	return response.Remedy{
+		Help: string(a.Help), Period: seconds(a.Period), Incident: incident.IDOf(a.Mark), Attention: string(a.Attention), Cause: string(a.Cause), CodeSent: a.Sent,
 	}
-	return remedy
 }
 
 // decisionOf returns who has done what refuses a client.
@@ -39,7 +37,7 @@ func decisionOf(v *refusals.Verdict) (d response.Decision) {
 func refusalAnswer(v *refusals.Verdict) response.Refusal {
 	one := response.Refusal{
 		Count: v.Count, Last: v.Last, Unsure: v.Unsure, Version: v.Version, By: append([]string{}, v.By...),
-		Remedy: remedyOf(v.Help, v.Period, v.Mark), Decision: decisionOf(v),
+		Remedy: remedyOf(v.Advice), Decision: decisionOf(v),
 	}
 	if v.Source != "" {
 		one.Source = shownSource(v.Source)
@@ -54,16 +52,12 @@ func refusalAnswer(v *refusals.Verdict) response.Refusal {
 }
 
 // noteRefused remembers a refusal of k, so that somebody can help the client. It ignores leased
-// keys: their clients get new ones by themselves.
+// keys: their clients get new ones by themselves. And a request to rotate-self or lookup-self is no use.
 func (c *call) noteRefused(k *keyring.Key, one refusals.Refusal) {
-	if k.Leased() || !k.Deleted.IsZero() {
+	if k.Leased() || !k.Deleted.IsZero() || c.req.Path == rotateSelfPattern || c.req.Path == lookupSelfPattern {
 		return
 	}
-	one.Noted = true
-	for i := range k.Versions {
-		v := &k.Versions[i]
-		one.Others = one.Others || v.Number != one.Version && v.AcceptedAt(one.Last) && c.tracker.FirstUse(one.Last, k.ID, v.Number, one.Source) == nil
-	}
+	one.Accepted = c.tracker.LastAccepted(k.ID)
 	c.refusals.Add(c.store.Now(), k.ID, one)
 }
 

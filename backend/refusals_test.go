@@ -127,8 +127,8 @@ func TestAnEndInTheSameMillisecondIsNotTheReason(t *testing.T) {
 	}
 }
 
-// TestAClientThatTookTheNewKeyIsHelped checks that a client that uses its new key is no
-// longer listed, unless another one at the same source is still refused now and then.
+// TestAClientThatTookTheNewKeyIsHelped checks that a client that uses its new key is still
+// listed for a day if another one at the same source was refused after that.
 func TestAClientThatTookTheNewKeyIsHelped(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
@@ -144,7 +144,7 @@ func TestAClientThatTookTheNewKeyIsHelped(t *testing.T) {
 	if got := m.refusedClients(); got != "acme REVOKED by [version]" {
 		t.Errorf("refused is %q, want the client that comes every ten minutes", got)
 	}
-	m.clock.Advance(12 * time.Minute)
+	m.clock.Advance(24 * time.Hour)
 	if got := m.refusedClients(); got != "" {
 		t.Errorf("refused is %q, want nobody", got)
 	}

@@ -47,11 +47,11 @@ func TestASecondRotationForgetsNobody(t *testing.T) {
 			t.Errorf("at %s clients leave %q, and the worst is %v, %v: %v", m.clock.Now().Format(time.DateTime), got, r["from"], r["health"], r["evidence"])
 		}
 	}
-	m.pass(40 * time.Minute)
+	m.pass(121 * time.Minute)
 	m.use(v3, "eu")
 	want(1, "at_risk", "2 on_track ; 1 at_risk us")
-	m.pass(5 * time.Hour)
-	want(2, "on_track", "2 on_track ")
+	m.pass(3 * time.Hour)
+	want(1, "at_risk", "2 on_track ; 1 at_risk us")
 	if code := m.use(v1, "us"); code != "RETIRED" {
 		t.Fatalf("version 1 is %s", code)
 	}

@@ -232,6 +232,8 @@ func TestARolloverOfTwoHundredClientsIsWatched(t *testing.T) {
 		switch left := map[string]string{"late": "ap", "stuck": "us", "crash": "ap"}[kind]; {
 		case kind == "prompt" && (reminder != "" || extension != "" || told["version.drained"] == "" || told["rollover.completed"] == ""):
 			t.Errorf("%s: reminder %q, extended %q, drained %q, completed %q", name, reminder, extension, told["version.drained"], told["rollover.completed"])
+		case kind == "stuck" && told["rollover.completed"] != "":
+			t.Errorf("%s has completed: %s", name, told["rollover.completed"])
 		case kind != "prompt" && (!strings.HasPrefix(extension, "not drained: ") || !strings.Contains(reminder, left+" (")):
 			t.Errorf("%s: extended %q, reminder %q, which should name %s", name, extension, reminder, left)
 		}
@@ -240,8 +242,7 @@ func TestARolloverOfTwoHundredClientsIsWatched(t *testing.T) {
 				if r := m.rollover(name); r.Health != "failed" || !slices.Equal(r.left(), []string{"us"}) {
 					return fmt.Errorf("%s is %s: %v; left behind %v", name, r.Health, r.Evidence, r.left())
 				}
-				// If a tick comes before the first refusal, it records the rollover as completed.
-				if !slices.ContainsFunc(m.history(name), func(e transition) bool { return e.Type == "rollover.failed" || e.Type == "rollover.completed" }) {
+				if !slices.ContainsFunc(m.history(name), func(e transition) bool { return e.Type == "rollover.failed" }) {
 					return fmt.Errorf("%s: nobody was told how its rollover ended", name)
 				}
 				return nil

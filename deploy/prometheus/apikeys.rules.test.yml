@@ -140,7 +140,7 @@ tests:
           - exp_labels: {severity: critical, job: apikeys, instance: v, mount: m, health: at_risk}
             exp_annotations:
               summary: 1 rollovers of m will leave clients behind
-              description: At the present rate, clients will still use the old version when it is no longer accepted.
+              description: A source used the old version last, and its overlap is nearly over, or over.
               runbook_url: https://github.com/vault-apikeys/vault-plugin-secrets-apikeys/blob/main/docs/how-to/monitor-with-prometheus.md#apikeysrolloveratrisk
       - {eval_time: 20m, alertname: ApikeysRolloverFailed}
       - eval_time: 23m
@@ -160,6 +160,25 @@ tests:
               summary: Scheduled rotations of m wait
               description: A key has as many accepted versions as its role allows, or a pending one, so that its rotation is put off.
               runbook_url: https://github.com/vault-apikeys/vault-plugin-secrets-apikeys/blob/main/docs/how-to/monitor-with-prometheus.md#apikeysrotationblocked
+
+  - name: a rotation waits for hours, and a refused client switches
+    interval: 1m
+    input_series:
+      - series: apikeys_rotations_blocked{job="apikeys",instance="v",mount="m"}
+        values: 1x200 0x20
+      - series: apikeys_rollovers{job="apikeys",instance="v",mount="m",health="failed"}
+        values: 1x100 0x120
+    alert_rule_test:
+      - eval_time: 190m
+        alertname: ApikeysRotationBlocked
+        exp_alerts:
+          - exp_labels: {severity: warning, job: apikeys, instance: v, mount: m}
+            exp_annotations:
+              summary: Scheduled rotations of m wait
+              description: A key has as many accepted versions as its role allows, or a pending one, so that its rotation is put off.
+              runbook_url: https://github.com/vault-apikeys/vault-plugin-secrets-apikeys/blob/main/docs/how-to/monitor-with-prometheus.md#apikeysrotationblocked
+      - {eval_time: 205m, alertname: ApikeysRotationBlocked}
+      - {eval_time: 120m, alertname: ApikeysRolloverFailed}
 
   - name: the periodic work is late, or has stopped
     interval: 1m

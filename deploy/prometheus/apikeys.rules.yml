@@ -29,7 +29,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $value }} rollovers of {{ $labels.mount }} will leave clients behind'
-          description: At the present rate, clients will still use the old version when it is no longer accepted.
+          description: A source used the old version last, and its overlap is nearly over, or over.
           runbook_url: https://github.com/vault-apikeys/vault-plugin-secrets-apikeys/blob/main/docs/how-to/monitor-with-prometheus.md#apikeysrolloveratrisk
 
       - alert: ApikeysRolloverFailed
@@ -45,7 +45,10 @@ groups:
           runbook_url: https://github.com/vault-apikeys/vault-plugin-secrets-apikeys/blob/main/docs/how-to/monitor-with-prometheus.md#apikeysrolloverfailed
 
       - alert: ApikeysRotationBlocked
-        expr: sum by (job, instance, mount) (increase(apikeys_transitions_total{type="rotation.blocked"}[1h])) > 0
+        expr: |
+          sum by (job, instance, mount) (apikeys_rotations_blocked) > 0
+          or
+          sum by (job, instance, mount) (increase(apikeys_transitions_total{type="rotation.blocked"}[1h])) > 0
         labels:
           severity: warning
         annotations:

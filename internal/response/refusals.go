@@ -6,10 +6,15 @@ import "time"
 
 // Remedy says what helps the client of a key. Help is empty if the engine is too old to say.
 type Remedy struct {
-	Help string `json:"help,omitempty" help:"What helps the client: none, enable (the key or its role), prolong (a later expire_time), allow (more addresses or scopes), extend (the old version), handover (of the current version), rotate, or investigate (a third party may use a leaked version, or its incident waits for a decision)."`
+	Help string `json:"help,omitempty" help:"What helps the client: none, enable (the key or its role), prolong (a later expire_time), allow (more addresses or scopes), extend (the old version), handover (of the current version), rotate, or investigate (a third party may have a version, or an incident waits for a decision)."`
 
 	Period   int64  `json:"extend_period,omitempty" unit:"seconds" help:"With help=extend: the overlap_period for extend."`
-	Incident string `json:"incident,omitempty" help:"Id of the incident that names the version as leaked. Absent if there is none."`
+	Incident string `json:"incident,omitempty" help:"Id of the incident that names the version, or a newer one, as leaked. Absent if there is none."`
+
+	Attention string `json:"attention,omitempty" help:"now (somebody is cut off, or will be within a day), soon, or known (good to know). Absent if there is nothing to say."`
+	Cause     string `json:"cause,omitempty" help:"The rule that applies: lapsed, ended, leaked, closed, role_disabled, limits, wrong_secret or doubtful."`
+
+	CodeSent time.Time `json:"unused_code_time,omitzero" help:"When a hand-over code was made that is not used yet, if that was within a day. Another one would make it useless."`
 }
 
 // Decision says who has done what refuses a client, when and why. It is empty if nobody has, or if that is not known.

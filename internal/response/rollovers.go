@@ -14,7 +14,7 @@ type Rollover struct {
 	To    int     `json:"to" sent:"always" help:"Number of the new version."`
 	Moved float64 `json:"traffic_moved" sent:"always" help:"Share of the new version in the uses of the last half hour, from 0 to 1."`
 
-	Health      string    `json:"health" sent:"always" help:"on_track, stalled, at_risk or failed."`
+	Health      string    `json:"health" sent:"always" help:"clients in another word: on_track (safe), stalled (late), at_risk (late or missing), or failed (refused, or missing while the new version was never used)."`
 	Evidence    []string  `json:"evidence" sent:"always" help:"The reasons for health, as sentences."`
 	Deadline    time.Time `json:"deadline,omitzero" help:"End of the old version. Absent if none is set."`
 	OverlapEnds time.Time `json:"overlap_ends,omitzero" help:"End of the overlap as announced to clients. Absent if there is none."`
@@ -22,11 +22,11 @@ type Rollover struct {
 	Sources   []RolloverSource `json:"sources,omitempty" sent:"always" help:"Where the key is used. Recent uses are those of the last half hour."`
 	Instances []Instance       `json:"instances,omitempty" sent:"always" help:"Confirmations of the client's instances."`
 	Laggards  []Laggard        `json:"laggards" sent:"always" help:"Sources and instances that still use the old version."`
-	Left      []string         `json:"left_at_deadline,omitempty" sent:"always" help:"Sources that will probably still use the old version at the deadline."`
+	Left      []string         `json:"left_at_deadline,omitempty" sent:"always" help:"Sources because of which clients is not safe."`
 
-	Versions []Leaving `json:"versions" sent:"always" help:"Old versions that are still accepted, or that were refused since their end and can be restored, newest first."`
+	Versions []Leaving `json:"versions" sent:"always" help:"Old versions that are still accepted, or whose clients are missing or refused and that can be restored, newest first."`
 	// Clients is empty if the engine is too old to say.
-	Clients string `json:"clients,omitempty" sent:"always" help:"safe, late (some clients will probably still use an old version at its end), missing (an old version has ended, and some of its clients were not seen since) or refused."`
+	Clients string `json:"clients,omitempty" sent:"always" help:"safe, late (late in the overlap, a source is still on an old version), missing (an old version has ended, and a source that used it last has not come since) or refused."`
 
 	HelpVersion  int       `json:"help_version,omitempty" help:"Number of the old version that clients and help refer to. Absent if clients is safe."`
 	HelpDeadline time.Time `json:"help_deadline,omitzero" help:"End of that version."`

@@ -41,6 +41,8 @@ type Rollover struct {
 	Health rollover.Status
 	// Ends is when the next overlap ends, zero if none has begun.
 	Ends time.Time
+	// Blocked is set if the next rotation of the key waits.
+	Blocked bool
 }
 
 // sample sums up the rollovers at one time.
@@ -48,6 +50,7 @@ type sample struct {
 	taken    time.Duration // by the clock's Elapsed
 	byHealth map[string]int
 	ends     time.Time
+	blocked  int
 }
 
 // judgeRollovers takes a new sample if the last one is too old. If the keys cannot be listed it
@@ -94,6 +97,9 @@ func (s *sample) add(r Rollover, now time.Time) {
 		s.byHealth[unknownHealth]++
 	default:
 		s.byHealth[string(r.Health)]++
+	}
+	if r.Blocked {
+		s.blocked++
 	}
 	if r.Ends.After(now) && (s.ends.IsZero() || r.Ends.Before(s.ends)) {
 		s.ends = r.Ends

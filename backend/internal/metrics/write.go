@@ -95,6 +95,7 @@ var (
 	rolloversDesc = prometheus.NewDesc(prefix+"rollovers",
 		fmt.Sprintf("Rollovers under way by health, at most %s old. Those beyond the first %d, or %s of judging, are unknown.", sampleLife, maxJudged, maxTime),
 		[]string{"health"}, nil)
+	blockedDesc = prometheus.NewDesc(prefix+"rotations_blocked", "Keys whose next rotation waits, of the rollovers that were judged.", nil, nil)
 	overlapDesc = prometheus.NewDesc(prefix+"overlap_seconds_left_min",
 		"Time until the first superseded version is no longer accepted, of the rollovers that were judged. Absent where no overlap is under way.", nil, nil)
 	outboxDesc = prometheus.NewDesc(prefix+"outbox_depth",
@@ -109,7 +110,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (g gauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{rolloversDesc, overlapDesc, outboxDesc, verifiersDesc, incidentsDesc, cachesDesc} {
+	for _, d := range []*prometheus.Desc{rolloversDesc, blockedDesc, overlapDesc, outboxDesc, verifiersDesc, incidentsDesc, cachesDesc} {
 		ch <- d
 	}
 }
@@ -123,6 +124,7 @@ func (g gauges) Collect(ch chan<- prometheus.Metric) {
 		for _, h := range healths {
 			tell(rolloversDesc, float64(s.byHealth[h]), h)
 		}
+		tell(blockedDesc, float64(s.blocked))
 		if !s.ends.IsZero() {
 			tell(overlapDesc, max(0, s.ends.Sub(g.m.clock.Now()).Seconds()))
 		}

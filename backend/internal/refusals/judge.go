@@ -4,10 +4,10 @@ package refusals
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/rollover"
@@ -61,7 +61,7 @@ type Subject struct {
 // Verdict is the judgement of a refusal.
 type Verdict struct {
 	Refusal
-	// Reason is the code with which the same request would be refused now, and By says what has
+	// Reason is the code of the refusal, or the one that refuses the whole key since, and By says what has
 	// to change before it is accepted. By is empty if that is not known.
 	Reason record.Code
 	By     []string
@@ -70,17 +70,13 @@ type Verdict struct {
 	// Unsure is set if other clients are accepted from the same source, so that nobody can know
 	// whether this one has changed to another version since.
 	Unsure bool
-	// Help is what helps, and Period the overlap_period for Extend.
-	Help   Help
-	Period time.Duration
+	Advice
 	// Decision is what a person has done that refuses the client. It is nil if it was nobody, or
 	// is not known.
 	Decision *Decision
 	// OfRole is the decision about the role, if the key and its role both refuse the client. Then
 	// Decision is that about the key.
 	OfRole *Decision
-	// Mark is that of the incident that names the version as leaked.
-	Mark string
 }
 
 // Decision says who has done something, when and why.
@@ -93,7 +89,7 @@ func (s *Subject) Stored(known []Refusal) []Refusal {
 	for version, v := range s.Use {
 		for source, src := range v.Sources {
 			for code, c := range src.Codes {
-				one := Refusal{Code: code, Version: version, Source: source, Count: c.Count, First: c.Last, Last: c.Last}
+				one := Refusal{Code: code, Version: version, Source: source, Count: c.Count, First: src.LastRefused(code), Last: src.LastRefused(code)}
 				if code == page.CodeUnknown {
 					one.Code = ""
 				}
@@ -106,299 +102,105 @@ func (s *Subject) Stored(known []Refusal) []Refusal {
 	return all
 }
 
-// Judge judges a refusal by what is known now. What has happened to the version since the
-// refusal is not its reason.
+// cutOffAfter is for how long a key has to be refused, and accepted nowhere, until it is cut off.
+const cutOffAfter = 10 * time.Minute
+
+// Judge judges a refusal by what is known now. It stands until its reason is gone, or its source has moved.
 func (s *Subject) Judge(r Refusal) Verdict {
-	then, limits := asOf(s.Key, &r, s.Now), s.Role.Limits()
-	v := Verdict{Refusal: r, Help: NoHelp}
-	v.Reason, v.By = refusedNow(then, limits, &r, s.Now)
-	v.Standing = v.Reason != record.CodeValid && (v.Reason == r.Code || !isMended(then, limits, &r, s.Now))
-	if !v.Standing {
+	v := Verdict{Refusal: r, Advice: Advice{Help: NoHelp}}
+	name := r.Source
+	if name == "" && (r.Version == 0 || r.Count == 0) { // a wrong secret and a question have no source
+		name = rollover.All
+	}
+	source := rollover.SourceOf(s.Key, s.Use, r.Version, name, s.Now)
+	if v.Reason, v.By, v.Standing = s.refusedBy(&r, &source); !v.Standing {
 		return v
 	}
-	switch {
-	case v.Reason == record.CodeForbiddenSource && !r.SourceIP.IsValid():
-		v.Standing = !s.acceptedSinceChange(&r, "bound_cidrs")
-	case v.Reason == record.CodeInsufficientScope && len(r.Scopes) == 0:
-		v.Standing = !s.acceptedSinceChange(&r, "scopes")
-	case slices.Equal(v.By, []string{ByVersion}): // only the client itself can take another one
-		var moved bool
-		moved, v.Unsure = s.moved(&r)
-		v.Standing = !moved
+	if r.Code == "" || slices.Equal(v.By, []string{ByVersion}) { // only the client itself can take another one
+		if v.Standing, v.Unsure = !source.Moved(r.Last), r.Version > 0 && source.Shared(r.Last); !v.Standing {
+			return v
+		}
 	}
-	if v.Standing {
-		s.advise(&v)
+	if code, by := s.closedBy(); by != nil { // no version would help its client
+		if r.Count > 0 && v.Reason != record.CodeCompromised && v.Reason != record.CodeRevoked {
+			v.Reason, v.By, v.Unsure = code, by, false
+		}
+		s.advise(&v, 0)
+		return v
 	}
+	var accepted time.Time
+	for _, used := range s.Use {
+		accepted = clock.Later(accepted, used.Used())
+	}
+	s.advise(&v, leftBehind.when(source.LeftBehind())|unshared.when(!source.Shared(r.Last))|
+		cutOff.when(r.Last.Sub(r.First) >= cutOffAfter && !r.First.IsZero() && !accepted.After(r.First)))
 	return v
 }
 
-// asOf returns k with the version of a refusal as it was then: without an end of the version, or of
-// its overlap, that came later. Of two events in the same millisecond, the refusal was first: its code
-// says that the version had not ended.
-func asOf(k *keyring.Key, r *Refusal, now time.Time) *keyring.Key {
-	v, known := k.Version(r.Version)
-	ended, at := v.EndedAt(k.Now(now)), r.Last.Truncate(time.Millisecond) // as the times of a key
-	keyOver := r.Code == record.CodeExpired && k.OverAt(r.Last)
-	if !known || isEnd(r.Code) && !keyOver || ended.Before(at) && v.OverlapEnds.Before(at) {
-		return k
+// refusing returns what refuses a client: its key, its role, both, or nil.
+func refusing(key, role bool) (by []string) {
+	if key {
+		by = append(by, ByKey)
 	}
-	later := k.Now(now).Add(time.Hour)
-	if !ended.Before(at) {
-		v.State, v.EndedTime, v.ExpireTime, v.AcceptedUntil, v.EndsCompromised = keyring.StateRetiring, time.Time{}, time.Time{}, later, false
+	if role {
+		by = append(by, ByRole)
 	}
-	if !v.OverlapEnds.Before(at) {
-		v.OverlapEnds = later
-	}
-	if !v.SupersededTime.Before(at) {
-		v.OverlapScopes = nil
-	}
-	then := k.Clone()
-	then.Versions[slices.IndexFunc(then.Versions, func(o keyring.Version) bool { return o.Number == v.Number })] = v
-	return then
+	return by
 }
 
-// isEnd reports whether a code refuses a version because it has ended.
-func isEnd(code record.Code) bool {
-	return code == record.CodeRetired || code == record.CodeExpired || code == record.CodeRevoked || code == record.CodeCompromised
+// closedBy returns what refuses all versions of the key, and with which code. by is nil if nothing does.
+func (s *Subject) closedBy() (code record.Code, by []string) {
+	if by = refusing(s.Key.Disabled, s.Role.Disabled); by != nil {
+		return record.CodeDisabled, by
+	}
+	return record.CodeExpired, refusing(s.Key.OverAt(s.Now), false)
 }
 
-// refusedNow judges the last request of a refusal anew. It returns the code of now, and what
-// refuses the request.
-func refusedNow(k *keyring.Key, limits keyring.Limits, r *Refusal, now time.Time) (code record.Code, by []string) {
+// refusedBy reports whether the reason of a refusal still holds, and what has to change. What has happened
+// to the version since is not its reason.
+func (s *Subject) refusedBy(r *Refusal, source *rollover.Source) (code record.Code, by []string, holds bool) {
+	k, limits, now := s.Key, s.Role.Limits(), s.Key.Now(s.Now)
 	v, known := k.Version(r.Version)
-	if !known {
-		return record.CodeNotFound, []string{ByVersion}
+	// A verifier does not say which address or scope it has refused.
+	mended := func(field string) bool {
+		changed := s.changed(field, []string{ByKey, ByRole})
+		return changed != nil && changed.Time.After(r.Last) && clock.Later(source.Old.LastUsed, source.New.LastUsed).After(changed.Time)
 	}
-	code = k.Verify(now, limits, record.Query{Digest: v.Digest, Scopes: r.Scopes, SourceIP: r.SourceIP}).Code
-	add := func(name string, refuses bool) {
-		if refuses {
-			by = append(by, name)
-		}
-	}
-	switch code {
+	switch r.Code {
 	case record.CodeDisabled:
-		add(ByKey, k.Disabled)
-		add(ByRole, limits.Disabled)
-	case record.CodeExpired:
-		add(ByKey, k.OverAt(now))
-		add(ByVersion, !k.OverAt(now))
+		by = refusing(k.Disabled, limits.Disabled)
 	case record.CodeForbiddenSource:
-		if !r.SourceIP.IsValid() && r.Code != record.CodeForbiddenSource {
-			return record.CodeValid, nil // the reason is gone, and the unknown address was not the reason
+		if r.SourceIP.IsValid() || !mended("bound_cidrs") {
+			by = refusing(!record.AllowedFrom(k.BoundCIDRs, r.SourceIP), !record.AllowedFrom(limits.BoundCIDRs, r.SourceIP))
 		}
-		add(ByKey, !record.AllowedFrom(k.BoundCIDRs, r.SourceIP))
-		add(ByRole, !record.AllowedFrom(limits.BoundCIDRs, r.SourceIP))
 	case record.CodeInsufficientScope:
-		add(ByKey, k.Scopes != nil && !record.CoversAll(*k.Scopes, r.Scopes))
-		add(ByRole, !record.CoversAll(limits.Scopes, r.Scopes))
-		add(ByVersion, by == nil) // the version has fewer scopes since the end of its overlap
-	case record.CodeValid:
-		if r.Code == record.CodeInsufficientScope && len(r.Scopes) == 0 {
-			return r.Code, nil // which scopes it needs was not reported
+		if len(r.Scopes) == 0 {
+			return r.Code, nil, !mended("scopes")
 		}
-	case record.CodeMalformed, record.CodeNotFound, record.CodeCompromised, record.CodeRevoked, record.CodeRetired:
+		by = refusing(k.Scopes != nil && !record.CoversAll(*k.Scopes, r.Scopes), !record.CoversAll(limits.Scopes, r.Scopes))
+		if by == nil && k.Verify(now, limits, record.Query{Digest: v.Digest, Scopes: r.Scopes, SourceIP: r.SourceIP}).Code == r.Code {
+			by = []string{ByVersion}
+		}
+	case record.CodeExpired, record.CodeRetired, record.CodeRevoked, record.CodeCompromised:
+		switch end := v.EndedAt(now); {
+		case r.Code == record.CodeExpired && k.OverAt(now):
+			by = []string{ByKey}
+		case !known:
+			return record.CodeNotFound, []string{ByVersion}, true
+		case end.IsZero() || end.Sub(r.Last) >= rollover.Skew && r.Count > 0: // it was accepted again since
+		case v.StateAt(now) == keyring.StateCompromised:
+			return record.CodeCompromised, []string{ByVersion}, true
+		case v.StateAt(now) == keyring.StateRevoked:
+			return record.CodeRevoked, []string{ByVersion}, true
+		default:
+			by = []string{ByVersion}
+		}
+	case record.CodeNotFound, record.CodeMalformed:
 		by = []string{ByVersion}
+	default: // a verifier has reported no code, or one of a newer release
+		return "", nil, true
 	}
-	return code, by
-}
-
-// isMended reports whether the reason of a refusal is gone, even though the key was disabled or
-// has expired since. The client would now be refused for that, but nobody has seen it try.
-func isMended(k *keyring.Key, limits keyring.Limits, r *Refusal, now time.Time) bool {
-	open := *k
-	open.Disabled, open.ExpireTime, limits.Disabled = false, time.Time{}, false
-	code, _ := refusedNow(&open, limits, r, now)
-	return r.Code != "" && code == record.CodeValid
-}
-
-// acceptedSinceChange reports whether a field of the key or its role was changed after a refusal,
-// and the source was accepted after that. It is for a refusal of which nobody knows what it needs.
-func (s *Subject) acceptedSinceChange(r *Refusal, field string) bool {
-	changed := s.changed(field, []string{ByKey, ByRole})
-	if changed == nil || !changed.Time.After(r.Last) {
-		return false
-	}
-	return slices.ContainsFunc(s.usesFrom(r), func(u *use) bool { return u.acceptedAfter(changed.Time, s.Now) })
-}
-
-// seenFor is the least time in which a client has to come again and again before its silence says
-// something. A job that runs once a day tries again for a moment only.
-const seenFor = 10 * time.Minute
-
-// moved reports whether the client of a refusal uses another version now. unsure is set if nobody
-// can know, because other clients of the same source had changed before the refusal: then it may be
-// theirs that is accepted now.
-func (s *Subject) moved(r *Refusal) (moved, unsure bool) {
-	stays, confirmed := false, false
-	for _, c := range s.Key.Confirmations {
-		stays = stays || c.Version == r.Version
-		confirmed = confirmed || c.Version != r.Version && c.Time.After(r.Last)
-	}
-	left, _ := s.Key.Version(r.Version)
-	before, after := r.Others, false
-	for _, u := range s.usesFrom(r) {
-		if u.version == r.Version {
-			continue
-		}
-		after = after || u.acceptedAfter(r.Last, s.Now)
-		since := time.Time{}
-		if u.version < r.Version { // all clients have used it once, so only what came after a rollback counts
-			since = left.SupersededTime
-		}
-		before = before || u.acceptedBetween(since, r.Last) || !r.Noted && u.recorded(s.Key, r.Last)
-	}
-	switch {
-	case r.Version == 0 || after && !before:
-		return after, false
-	case after && confirmed && !stays: // a confirmation does not say from which source it comes
-		return true, false
-	case after && r.Last.Sub(r.First) >= seenFor && s.Now.Sub(r.Last) >= 2*r.Gap:
-		return true, false // it came regularly, and comes no more
-	}
-	return false, before
-}
-
-// use is the use of one version from one source.
-type use struct {
-	version int
-	usage.Source
-}
-
-// usesFrom returns the use of each version from the source of a refusal, or from all sources if
-// that is not known.
-func (s *Subject) usesFrom(r *Refusal) []*use {
-	var all []*use
-	for number, v := range s.Use {
-		for name, src := range v.Sources {
-			if r.Source == "" || r.Source == name {
-				all = append(all, &use{number, src})
-			}
-		}
-	}
-	return all
-}
-
-// acceptedAfter reports whether there was an accepted use after t and until now.
-func (u *use) acceptedAfter(t, now time.Time) bool {
-	refused := time.Time{}
-	for _, c := range u.Codes {
-		if c.Last.After(refused) {
-			refused = c.Last
-		}
-	}
-	// LastUsed is the time of an accepted use only if no refusal came as late.
-	last := u.LastUsed.Truncate(time.Millisecond)
-	exact := u.Count > 0 && last.After(refused) && u.LastUsed.After(t) && !u.LastUsed.After(now)
-	// What is later than now is from while the wall clock was ahead.
-	return exact || u.any(func(begin, _ time.Time) bool { return begin.After(t) && !begin.After(now) })
-}
-
-// acceptedBetween reports whether there was an accepted use in a whole minute or hour between two
-// times.
-func (u *use) acceptedBetween(from, to time.Time) bool {
-	return u.any(func(begin, end time.Time) bool { return !begin.Before(from) && !end.After(to) })
-}
-
-// recorded reports whether the history of the key says that the version was used before t.
-func (u *use) recorded(k *keyring.Key, t time.Time) bool {
-	v, _ := k.Version(u.version)
-	return !v.FirstUsedTime.IsZero() && v.FirstUsedTime.Before(t)
-}
-
-// any reports whether is returns true for a minute or an hour with accepted uses.
-func (u *use) any(is func(begin, end time.Time) bool) bool {
-	in := func(slots map[string]uint64, length int64) bool {
-		for slot := range slots {
-			if n, err := strconv.ParseInt(slot, 10, 64); err == nil && is(time.Unix(n*length, 0), time.Unix((n+1)*length, 0)) {
-				return true
-			}
-		}
-		return false
-	}
-	return in(u.Minutes, 60) || in(u.Hours, 3600)
-}
-
-// advise sets what helps the client of a standing refusal, and what a person has done to it.
-func (s *Subject) advise(v *Verdict) {
-	version, _ := s.Key.Version(v.Version)
-	current, has := s.current()
-	v.Help = HandOver
-	if !has {
-		v.Help = Rotate
-	}
-	switch v.Reason {
-	case record.CodeDisabled:
-		v.Help = Enable
-		s.decide(v, "enabled")
-	case record.CodeForbiddenSource:
-		v.Help = Allow
-		s.decide(v, "bound_cidrs")
-	case record.CodeInsufficientScope:
-		if !slices.Equal(v.By, []string{ByVersion}) {
-			v.Help = Allow
-			s.decide(v, "scopes")
-		}
-	case record.CodeExpired, record.CodeRetired:
-		if slices.Contains(v.By, ByKey) {
-			v.Help, v.Decision = Prolong, s.changed("expire_time", v.By)
-			break
-		}
-		if v.Period = s.Extension(v.Version); v.Period > 0 && has {
-			v.Help = Extend
-		}
-		v.Decision = s.ended(&version)
-	case record.CodeRevoked, record.CodeCompromised:
-		v.Decision = s.ended(&version)
-	case record.CodeMalformed, record.CodeNotFound, record.CodeValid:
-	}
-	mark, leaked := s.Suspects.Leaked(&version)
-	if !leaked {
-		return
-	}
-	// Nothing may make a leaked version valid again.
-	shut := v.Help == Enable || v.Help == Prolong
-	v.Mark, v.Help = mark, s.HelpLeaked(mark)
-	if shut || v.Reason == record.CodeCompromised && has && !current.FirstUsedTime.IsZero() && !s.waits(&v.Refusal, current.Number) {
-		v.Help = Investigate
-	}
-}
-
-// waits reports whether the source of a refusal has used the version while that was accepted, and not
-// the current one yet.
-func (s *Subject) waits(r *Refusal, current int) bool {
-	used := false
-	for _, u := range s.usesFrom(r) {
-		if u.Count > 0 && u.version == current {
-			return false
-		}
-		used = used || u.Count > 0 && u.version == r.Version
-	}
-	return used
-}
-
-// current returns the active version, if it is accepted.
-func (s *Subject) current() (keyring.Version, bool) {
-	v, has := s.Key.Active()
-	return v, has && v.AcceptedAt(s.Key.Now(s.Now))
-}
-
-// Extension returns the overlap_period with which extend accepts a version for longer, or 0.
-func (s *Subject) Extension(version int) time.Duration {
-	return rollover.Extension(s.Key, s.Role.Policy(), s.Suspects, version, s.Now)
-}
-
-// HelpLeaked returns what helps the client of a leaked version: the current one, if that has not
-// leaked, too. mark is that of the incident, if there is one.
-func (s *Subject) HelpLeaked(mark string) Help {
-	current, has := s.current()
-	_, leaked := s.Suspects.Leaked(&current)
-	switch {
-	case has && !leaked:
-		return HandOver
-	case leaked && mark != "":
-		return Investigate
-	}
-	return Rotate
+	return r.Code, by, by != nil
 }
 
 // decide sets who has set a field of the key or its role that refuses the client.

@@ -42,14 +42,10 @@ type Refusal struct {
 	// SourceIP is the address from which the last one came, if that is known.
 	SourceIP netip.Addr
 	// Scopes are some that the last one needed and did not have, if that is known.
-	Scopes      []string
-	Count       uint64
-	First, Last time.Time
-	// Gap is the longest time between two of the requests.
-	Gap time.Duration
-	// Others is set if another version was accepted from the same source before the last request:
-	// so other clients are there, too. Noted is set if that was looked at.
-	Others, Noted bool
+	Scopes []string
+	Count  uint64
+	// First is the first request since the key was last accepted anywhere, which was at Accepted.
+	First, Last, Accepted time.Time
 }
 
 // sameClient reports whether r and o are counted together.
@@ -107,9 +103,10 @@ func (r *Recent) Add(now time.Time, keyID string, one Refusal) {
 		case now.Sub(old.Last).Abs() >= Kept: // too old, or the wall clock was days ahead
 		case old.sameClient(&one):
 			one.Count += old.Count
-			one.Gap = max(old.Gap, one.Last.Sub(old.Last))
 			one.Last = clock.Later(one.Last, clock.NoLater(old.Last, now)) // reports can be late
-			one.First = clock.NoLater(old.First, one.Last)
+			if one.First = one.Last; !one.Accepted.After(old.First) {
+				one.First = clock.NoLater(old.First, one.Last)
+			}
 		default:
 			all = append(all, old)
 		}

@@ -20,7 +20,7 @@ func TestRefusalsAreJoinedAndForgottenAfterADay(t *testing.T) {
 	}
 	r.Add(noon.Add(3*time.Minute), "k", Refusal{Code: "RETIRED", Version: 1, Source: "eu", Count: 1, Last: noon}) // a late report
 	all := r.Of("k", noon.Add(time.Hour))
-	if len(all) != 1 || all[0].Count != 7 || !all[0].Last.Equal(noon.Add(2*time.Minute)) || !all[0].First.Equal(noon) || all[0].Gap != time.Minute {
+	if len(all) != 1 || all[0].Count != 7 || !all[0].Last.Equal(noon.Add(2*time.Minute)) || !all[0].First.Equal(noon) {
 		t.Errorf("it has %+v", all)
 	}
 	for i := range 2 * maxEach {

@@ -4,4 +4,5 @@
 //
 // Begin with Watch. As an observer of commits, it adds to the history of a key how its rollovers
 // go. Judge is what rollovers/<name> answers, and Rollover.Judge has the rules.
+// Source says whether a source has moved, and Extension whether a version may be accepted for longer.
 package rollover

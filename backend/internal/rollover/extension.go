@@ -19,6 +19,10 @@ func Extension(k *keyring.Key, p keyring.Policy, s Suspects, number int, now tim
 	if _, tainted := s.Tainted(k, &v); !ok || tainted || !v.Lapsed() {
 		return 0
 	}
+	current, _ := k.Active()
+	if _, doubtful := k.Doubtful(current.Number); doubtful { // first somebody has to find out who has the key
+		return 0
+	}
 	now = k.Now(now)
 	left := max(0, v.AcceptedUntil.Sub(now))
 	if v.StateAt(now).Ended() {

@@ -18,17 +18,36 @@ type Status string
 
 // The verdicts, from good to bad.
 const (
-	// OnTrack: there is no sign that a client will miss the deadline.
+	// OnTrack: the clients are Safe.
 	OnTrack Status = "on_track"
-	// Stalled: the old version still carries most of the traffic late in the
-	// overlap.
+	// Stalled: they are Late, and most requests use the old version while there is still time.
 	Stalled Status = "stalled"
-	// AtRisk: at the present rate clients will be left behind.
+	// AtRisk: they are Late or Missing.
 	AtRisk Status = "at_risk"
-	// Failed: clients were refused with the retired version, or the new one
-	// was never used although the old one was.
+	// Failed: they are Refused, or Missing while the new version was never used.
 	Failed Status = "failed"
 )
+
+// Clients says how the clients of an old version are. Status is the same in another word.
+type Clients string
+
+// The ways in which clients can be, from good to bad.
+const (
+	// Safe: all have moved, or the overlap is young.
+	Safe Clients = "safe"
+	// Late: late in the overlap, a source is still on the old version.
+	Late Clients = "late"
+	// Missing: the version has ended, and a source that used it last has not come since.
+	Missing Clients = "missing"
+	// Refused: a source was refused with it within a day, and has not moved since.
+	Refused Clients = "refused"
+)
+
+// WorseThan reports whether c is worse than o.
+func (c Clients) WorseThan(o Clients) bool {
+	order := []Clients{Late, Missing, Refused}
+	return slices.Index(order, c) > slices.Index(order, o)
+}
 
 // WorseThan reports whether s is worse than o. Nothing is better than OnTrack.
 func (s Status) WorseThan(o Status) bool { return s.rank() > o.rank() }
@@ -47,36 +66,17 @@ const (
 	// moved, and veryLate that after which nobody should be left.
 	late     = 0.5
 	veryLate = 0.8
-	// lateUse says when a source is still on the old version although it uses the new one, too:
-	// if its last use of the old one is less than a tenth of the overlap ago, and less than
-	// Recent.
+	// lateUse says when a source that uses both versions in turn is still on the old one: if its
+	// last use of that is less than a tenth of the overlap ago, and less than Recent.
 	lateUse = 10
-	// forgottenFor is for how long a network is named that uses only the old version: nightly jobs are.
-	forgottenFor = 25 * time.Hour
+	// Nightly is how long a client may stay away and still be expected back.
+	Nightly = 25 * time.Hour
+	day     = 24 * time.Hour
+	// Skew is how much earlier than the end of a version the time of a refusal can be that the end has caused.
+	Skew = time.Second
 	// most is the share of the traffic that has to have moved late in an overlap.
 	most = 0.5
 )
-
-// Use is what one source did with one version since the promotion.
-type Use struct {
-	// Total and Recently count accepted uses, since the promotion and in the
-	// last Recent time. Refused counts refused ones, and Stale those of them that
-	// came after an end of the version.
-	Total    uint64
-	Recently uint64
-	Refused  uint64
-	Stale    uint64
-	LastUsed time.Time
-	// Networks are the client networks of the accepted uses.
-	Networks usage.Networks
-}
-
-// Source is one place from which a key is used.
-type Source struct {
-	Name string
-	Old  Use
-	New  Use
-}
 
 // Instance is the statement of a client instance about which version it uses.
 type Instance struct {
@@ -96,9 +96,6 @@ type Rollover struct {
 	Deadline time.Time
 	// Ended is when the old version was retired; zero while it is accepted.
 	Ended time.Time
-	// StaleBefore counts the uses that were refused after an earlier end of the old version,
-	// from which it was restored. They say nothing about the present rollover.
-	StaleBefore uint64
 	// KnownSince is when the record of use begins. After a start of the plugin earlier use may
 	// be missing.
 	KnownSince time.Time
@@ -116,40 +113,44 @@ type Laggard struct {
 	// Networks are the client networks of the source that are still on the old version, the one
 	// that used it last first.
 	Networks []usage.Client
+	// counts is set if the source makes clients Late or Missing. It is not for networks that may be
+	// instances which a deployment has replaced.
+	counts bool
 }
 
 // Report is the judgement of a rollover at a moment.
 type Report struct {
-	Status Status
+	Status  Status
+	Clients Clients
 	// Moved is the share of the recent traffic that is on the new version, from 0 to 1. Without
 	// recent traffic it is the share of the sources that have moved, and 0 if no use is known.
 	Moved    float64
 	Laggards []Laggard
-	// Left are the laggards that, at the present rate, will not have moved by
-	// the deadline.
+	// Left are the sources because of which clients are not Safe. Waiting is when one of them that was
+	// not refused has come last.
 	Left     []string
+	Waiting  time.Time
 	Evidence []string
+
+	// refused is set if a source was refused since the end, whether or not it has moved since, and
+	// aboutToFail if one that used the old version last did so shortly before the end.
+	refused, aboutToFail bool
+	// unproven is set if a source, or a network of the last day, was not accepted with a newer version
+	// after the old one.
+	unproven bool
 }
 
-// Judge judges a rollover at now: how much of the traffic has moved to the new version, who is
-// still on the old one, and whether everybody will have moved by the deadline. If use is not
-// known, the evidence says so, and the clients never count as moved.
+// Judge judges a rollover at now: how much of the traffic has moved to the new version, and who is
+// still on the old one. If use is not known, the evidence says so.
 func (r Rollover) Judge(now time.Time) Report {
 	// Clients that were never accepted, such as for a scope that they lack, lose nothing by the end of a version.
-	r.Sources = slices.DeleteFunc(slices.Clone(r.Sources), func(s Source) bool { return s.Old.Total+s.Old.Stale+s.New.Total == 0 })
+	r.Sources = slices.DeleteFunc(slices.Clone(r.Sources), func(s Source) bool { return s.Old.Total+s.New.Total == 0 && s.Old.LastStale.IsZero() })
 	j := judge{r: r, now: now}
 	j.weigh()
-	j.report.Laggards = j.laggards()
+	j.findLaggards()
 	j.report.Moved = j.moved()
-	j.report.Left = j.forecast()
-	forgotten := j.forgotten()
-	if j.progress() >= late {
-		for _, l := range forgotten {
-			j.report.Left = append(j.report.Left, l.Source)
-		}
-	}
+	j.report.Clients = j.clients()
 	j.report.Status = j.status()
-	j.report.Laggards = append(j.report.Laggards, forgotten...)
 	j.describe()
 	return j.report
 }
@@ -161,7 +162,10 @@ type judge struct {
 
 	oldRecent, newRecent uint64
 	oldTotal, newTotal   uint64
-	refused              uint64
+	// behind are the sources that count as still on the old version, and lastRefused is the last refusal
+	// of one that has not moved since.
+	behind      []string
+	lastRefused time.Time
 	// onNew has the last use of the new version by client network, from any source.
 	onNew map[record.Network]time.Time
 }
@@ -177,11 +181,6 @@ func (j *judge) weigh() {
 		j.newRecent += s.New.Recently
 		j.oldTotal += s.Old.Total
 		j.newTotal += s.New.Total
-		j.refused += s.Old.Stale
-	}
-	j.refused -= min(j.refused, j.r.StaleBefore)
-	if j.r.Ended.IsZero() {
-		j.refused = 0
 	}
 }
 
@@ -190,93 +189,62 @@ func (j *judge) moved() float64 {
 	if all := j.oldRecent + j.newRecent; all > 0 {
 		return float64(j.newRecent) / float64(all)
 	}
-	seen := 0
-	for _, s := range j.r.Sources {
-		if s.Old.Total+s.New.Total > 0 {
-			seen++
-		}
-	}
-	if seen == 0 {
+	if j.oldTotal+j.newTotal == 0 {
 		return 0
 	}
-	return max(0, float64(seen-len(sourcesOf(j.report.Laggards)))/float64(seen))
+	return float64(len(j.r.Sources)-len(j.behind)) / float64(len(j.r.Sources))
 }
 
-// sourcesOf returns the names of those laggards that are sources, and not instances.
-func sourcesOf(laggards []Laggard) []string {
-	names := []string{}
-	for _, l := range laggards {
-		if l.Source != "" {
-			names = append(names, l.Source)
-		}
-	}
-	return names
-}
-
-// laggards returns the sources that may still have clients on the old version: they were not
-// seen on the new one, or have used the old one last or lately, because one source may have
-// many clients. It also returns the instances whose last statement is that they use the old
-// one.
-func (j *judge) laggards() []Laggard {
-	var found []Laggard
+// findLaggards finds the sources that may still have clients on the old version, and the instances
+// whose last statement is that they use it.
+func (j *judge) findLaggards() {
+	report, over := &j.report, !j.r.Ended.IsZero()
 	lately := min(Recent, j.r.Planned.Sub(j.r.Promoted)/lateUse)
-	for _, s := range j.r.Sources {
-		if s.Old.LastUsed.IsZero() {
+	for i := range j.r.Sources {
+		s := &j.r.Sources[i]
+		refused := over && j.r.Ended.Sub(s.Old.LastStale) < Skew
+		stillRefused := refused && !s.Moved(s.Old.LastStale) && j.now.Sub(s.Old.LastStale) < day
+		if stillRefused {
+			j.lastRefused = clock.Later(j.lastRefused, s.Old.LastStale)
+		}
+		report.refused = report.refused || refused
+		report.aboutToFail = report.aboutToFail || over && s.LeftBehind() && j.r.Ended.Sub(s.Old.LastUsed) < Recent
+		report.unproven = report.unproven || s.LeftBehind() || len(s.networksBehind(j.onNew, j.now.Add(-day))) > 0
+		inTurn := !over && s.Old.LastUsed.After(s.New.FirstUsed) && j.now.Sub(s.Old.LastUsed) < lately
+		l := Laggard{Source: s.Name, LastUsed: s.Old.LastUsed, Recently: s.Old.Recently, counts: true}
+		complete, began := s.New.Networks.CompleteSince(j.r.Promoted), clock.Later(s.New.FirstUsed, j.r.Promoted)
+		switch {
+		case s.LeftBehind() || inTurn || stillRefused:
+			since := j.r.Promoted
+			if !complete { // those that have not come for an hour may be among the unknown ones
+				since = clock.Later(since, s.Old.LastUsed.Add(-time.Hour))
+			}
+			l.Networks = s.networksBehind(j.onNew, since)
+		case !complete:
 			continue
+		default:
+			if l.Networks = s.networksBehind(j.onNew, clock.Later(began, j.now.Add(-Nightly))); len(l.Networks) == 0 {
+				continue
+			}
+			if l.LastUsed, l.counts = l.Networks[0].Last, l.Networks[0].Last.Sub(began) > changeover; over && !l.counts {
+				continue
+			}
 		}
-		behind := func(lastOld, lastNew time.Time) bool {
-			return lastNew.IsZero() || lastOld.After(lastNew) || j.r.Ended.IsZero() && j.now.Sub(lastOld) < lately
+		if report.Laggards = append(report.Laggards, l); l.counts {
+			j.behind = append(j.behind, s.Name)
 		}
-		lastNew := s.New.LastUsed
-		if s.New.Total == 0 {
-			lastNew = time.Time{}
-		}
-		if behind(s.Old.LastUsed, lastNew) {
-			found = append(found, Laggard{Source: s.Name, LastUsed: s.Old.LastUsed, Recently: s.Old.Recently, Networks: s.networksBehind(j.r.Promoted, j.onNew, behind)})
+		if l.counts && !refused {
+			report.Waiting = clock.Later(report.Waiting, l.LastUsed)
 		}
 	}
 	for _, i := range j.r.Instances {
 		if i.Version == j.r.From {
-			found = append(found, Laggard{Instance: i.Name, LastUsed: i.Time})
+			report.Laggards = append(report.Laggards, Laggard{Instance: i.Name, LastUsed: i.Time, counts: true})
 		}
 	}
-	slices.SortFunc(found, func(a, b Laggard) int {
+	slices.SortFunc(report.Laggards, func(a, b Laggard) int {
 		return strings.Compare(a.Source+"\x00"+a.Instance, b.Source+"\x00"+b.Instance)
 	})
-	return found
-}
-
-// networksBehind returns the client networks that are still on the old version, by the same rule as
-// sources. moved has the last use of the new version by network. If not all networks on the new version are
-// known, those that have not used the old one for an hour are taken for moved.
-func (s *Source) networksBehind(promoted time.Time, moved map[record.Network]time.Time, behind func(lastOld, lastNew time.Time) bool) []usage.Client {
-	all := s.New.Networks.CompleteSince(promoted)
-	return slices.DeleteFunc(s.Old.Networks.Clients(), func(c usage.Client) bool {
-		return !c.Last.After(promoted) || !behind(c.Last, moved[c.Network]) || !all && s.Old.LastUsed.Sub(c.Last) > time.Hour
-	})
-}
-
-// forgotten returns the sources that have moved, but for networks that were never seen on the new version and
-// still used the old one in the last day. Early in an overlap they do not count for the status: clients also
-// leave networks.
-func (j *judge) forgotten() []Laggard {
-	var found []Laggard
-	for _, s := range j.r.Sources {
-		all := s.New.Networks.Clients()
-		if !j.r.Ended.IsZero() || len(all) == 0 || !s.New.Networks.CompleteSince(j.r.Promoted) ||
-			slices.ContainsFunc(j.report.Laggards, func(l Laggard) bool { return l.Source == s.Name }) {
-			continue
-		}
-		first := slices.MinFunc(all, func(a, b usage.Client) int { return a.First.Compare(b.First) }).First
-		left := slices.DeleteFunc(s.Old.Networks.Clients(), func(c usage.Client) bool {
-			_, moved := j.onNew[c.Network]
-			return moved || !c.Last.After(j.r.Promoted) || c.Last.Before(first) || j.now.Sub(c.Last) > forgottenFor
-		})
-		if len(left) > 0 {
-			found = append(found, Laggard{Source: s.Name, LastUsed: left[0].Last, Recently: s.Old.Recently, Networks: left})
-		}
-	}
-	return found
 }
 
 // progress returns the share of the overlap that is over.
@@ -291,50 +259,35 @@ func (j *judge) progress() float64 {
 	return min(1, float64(j.now.Sub(j.r.Promoted))/float64(whole))
 }
 
-// forecast returns the sources that will be left behind at the deadline, if the others move as
-// fast as sources have moved so far. In the first tenth of the overlap it returns none.
-func (j *judge) forecast() []string {
-	names := sourcesOf(j.report.Laggards)
-	progress := j.progress()
-	if len(names) == 0 || progress < 0.1 {
-		return nil
+// isStalled reports whether most requests use the old version in the second half of the overlap.
+func (j *judge) isStalled() bool {
+	return j.progress() >= late && j.oldRecent > 0 && j.report.Moved < most
+}
+
+func (j *judge) clients() Clients {
+	over := !j.r.Ended.IsZero()
+	if len(j.behind) == 0 || j.r.Promoted.IsZero() || !over && j.progress() < veryLate && !j.isStalled() {
+		return Safe
 	}
-	moved := len(j.r.Sources) - len(names)
-	left := j.r.Deadline.Sub(j.now)
-	passed := j.now.Sub(j.r.Promoted)
-	if left > 0 && passed > 0 {
-		willMove := int(float64(moved) / float64(passed) * float64(left))
-		if willMove >= len(names) {
-			return nil
-		}
-		if willMove > 0 && progress < veryLate {
-			// Who of them will be left is unknown: name those seen last.
-			byUse := slices.Clone(j.report.Laggards)
-			slices.SortStableFunc(byUse, func(a, b Laggard) int { return b.LastUsed.Compare(a.LastUsed) })
-			names = sourcesOf(byUse)[:len(names)-willMove]
-			slices.Sort(names)
-		}
+	switch j.report.Left = j.behind; {
+	case !j.lastRefused.IsZero():
+		return Refused
+	case over:
+		return Missing
 	}
-	return names
+	return Late
 }
 
 func (j *judge) status() Status {
-	progress := j.progress()
-	over := !j.r.Ended.IsZero() || !j.r.Promoted.IsZero() && !j.now.Before(j.r.Deadline)
-	switch {
-	case j.refused > 0:
+	switch clients := j.report.Clients; {
+	case clients == Safe:
+		return OnTrack
+	case clients == Refused, clients == Missing && j.newTotal == 0:
 		return Failed
-	case over && j.newTotal == 0 && j.oldTotal > 0:
-		return Failed
-	case len(j.report.Left) > 0 && progress >= late:
-		if progress < veryLate && j.oldRecent > 0 && j.report.Moved < most {
-			return Stalled
-		}
-		return AtRisk
-	case progress >= late && len(j.report.Laggards) > 0 && j.oldRecent > 0 && j.report.Moved < most:
+	case clients == Late && j.progress() < veryLate:
 		return Stalled
 	}
-	return OnTrack
+	return AtRisk
 }
 
 // inWords returns a number of uses in words.
@@ -370,10 +323,10 @@ func (j *judge) describe() {
 		say("use is known in full only since %s", j.r.KnownSince.UTC().Format(time.RFC3339))
 	}
 	if n := len(j.r.Sources); n > 0 {
-		say("%d of %d sources have moved", n-len(sourcesOf(j.report.Laggards)), n)
+		say("%d of %d sources have moved", n-len(j.behind), n)
 	}
 	if len(j.report.Left) > 0 {
-		say("at the present rate left behind at %s: %s", j.r.Deadline.UTC().Format(time.RFC3339), strings.Join(j.report.Left, ", "))
+		say("not known to have moved: %s", strings.Join(j.report.Left, ", "))
 	}
 	switch {
 	case j.newTotal > 0 || j.oldTotal == 0:
@@ -382,11 +335,9 @@ func (j *judge) describe() {
 	default:
 		say("version %d has never been used", j.r.To)
 	}
-	if j.refused > 0 {
-		times := fmt.Sprintf("%d times", j.refused)
-		if j.refused == 1 {
-			times = "once"
-		}
-		say("version %d was refused %s after it was retired", j.r.From, times)
+	if !j.lastRefused.IsZero() {
+		say("version %d was refused after its end, last at %s", j.r.From, j.lastRefused.UTC().Format(time.RFC3339))
+	} else if j.report.refused {
+		say("version %d was refused after its end", j.r.From)
 	}
 }

@@ -60,9 +60,23 @@ func TestStatus(t *testing.T) {
 			r: func() Rollover {
 				r := rollover(moved, uses("us", 0, 500, 23*hour, 0, 0, 0))
 				r.Ended = at(24 * hour)
-				r.Sources[1].Old.Refused, r.Sources[1].Old.Stale = 5, 3
+				r.Sources[1].Old.Refused, r.Sources[1].Old.LastStale = 5, at(24*hour+time.Minute)
 				return r
 			}(), now: 25 * hour, want: Failed, laggards: []string{"us"}, moved: 1,
+		},
+		"it was refused, and has moved since": {
+			r: func() Rollover {
+				r := rollover(uses("us", 0, 500, 23*hour, 1, 1, 25*hour))
+				r.Ended, r.Sources[0].Old.LastStale, r.Sources[0].New.FirstUsed = at(24*hour), at(24*hour), at(25*hour)
+				return r
+			}(), now: 25 * hour, want: OnTrack, moved: 1,
+		},
+		"a source has not come since the end": {
+			r: func() Rollover {
+				r := rollover(moved, uses("us", 0, 500, 2*hour, 0, 0, 0))
+				r.Ended = at(24 * hour)
+				return r
+			}(), now: 25 * hour, want: AtRisk, laggards: []string{"us"}, moved: 1,
 		},
 		"it was refused before it was retired, for another reason": {
 			r: func() Rollover {
@@ -74,7 +88,7 @@ func TestStatus(t *testing.T) {
 		},
 		"it was refused for another reason, and never accepted": {
 			r: func() Rollover {
-				r := rollover(Source{Name: "eu", Old: Use{Refused: 3, LastUsed: at(time.Hour)}})
+				r := rollover(Source{Name: "eu", Old: Use{Refused: 3}})
 				r.Ended = at(24 * hour)
 				return r
 			}(), now: 25 * hour, want: OnTrack,
@@ -82,8 +96,8 @@ func TestStatus(t *testing.T) {
 		"it was refused after an earlier end, from which it was brought back": {
 			r: func() Rollover {
 				r := rollover(moved)
-				r.Ended, r.StaleBefore = at(24*hour), 3
-				r.Sources[0].Old.Refused, r.Sources[0].Old.Stale = 3, 3
+				r.Ended = at(24 * hour)
+				r.Sources[0].Old.Refused, r.Sources[0].Old.LastStale = 3, at(hour)
 				return r
 			}(), now: 25 * hour, want: OnTrack, moved: 1,
 		},
@@ -135,27 +149,6 @@ func TestInstancesThatConfirmedOnlyTheOldVersionLag(t *testing.T) {
 	got := r.Judge(at(time.Hour)).Laggards
 	if len(got) != 1 || got[0].Instance != "a" {
 		t.Errorf("laggards %+v", got)
-	}
-}
-
-func TestTheForecastNamesThoseWhoMoveTooSlowly(t *testing.T) {
-	t.Parallel()
-	// Three of twelve sources moved in 16 of 24 hours. So one or two more will.
-	var sources []Source
-	for i := range 12 {
-		name := fmt.Sprintf("s%02d", i)
-		if i < 3 {
-			sources = append(sources, uses(name, 0, 5, time.Hour, 5, 5, 15*time.Hour))
-			continue
-		}
-		sources = append(sources, uses(name, 1, 5, 16*time.Hour-time.Duration(i)*time.Minute, 0, 0, 0))
-	}
-	got := rollover(sources...).Judge(at(16 * time.Hour))
-	if len(got.Laggards) != 9 || len(got.Left) != 8 {
-		t.Errorf("%d lag and %d are left, want 9 and 8: %v", len(got.Laggards), len(got.Left), got.Left)
-	}
-	if slices.Contains(got.Left, "s11") {
-		t.Errorf("the one seen longest ago is counted as left: %v", got.Left)
 	}
 }
 

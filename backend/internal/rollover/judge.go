@@ -5,7 +5,6 @@ package rollover
 import (
 	"cmp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -22,11 +21,11 @@ type Judgement struct {
 }
 
 // Concerns reports whether somebody may have to act: the version is still accepted, or its
-// clients are refused.
-func (l *Judgement) Concerns() bool { return l.Accepted || l.Report.Status == Failed }
+// clients are not safe.
+func (l *Judgement) Concerns() bool { return l.Accepted || l.Report.Status != OnTrack }
 
 // compare orders rollovers by urgency, the most urgent first. If two are equal in one point, the
-// next one decides: somebody may have to act (Concerns), the health is worse, the new version
+// next one decides: somebody may have to act (Concerns), clients and health are worse, the new version
 // has taken over, clients are still on the old version, the old version has the lower number.
 func (l *Judgement) compare(o *Judgement) int {
 	first := func(a, b bool) int {
@@ -40,6 +39,7 @@ func (l *Judgement) compare(o *Judgement) int {
 	}
 	return cmp.Or(
 		first(l.Concerns(), o.Concerns()),
+		first(l.Report.Clients.WorseThan(o.Report.Clients), o.Report.Clients.WorseThan(l.Report.Clients)),
 		first(l.Report.Status.WorseThan(o.Report.Status), o.Report.Status.WorseThan(l.Report.Status)),
 		first(!l.Promoted.IsZero(), !o.Promoted.IsZero()),
 		first(len(l.Report.Laggards) > 0, len(o.Report.Laggards) > 0),
@@ -61,8 +61,7 @@ func Judge(k *keyring.Key, use Known, now time.Time) []Judgement {
 	now = k.Now(now)
 	left := oldVersions(k)
 	all := make([]Judgement, 0, len(left))
-	for i := range left {
-		v := &left[i]
+	for _, v := range left {
 		r := rolloverOf(k, v, use, now)
 		all = append(all, Judgement{Rollover: r, Report: r.Judge(now), Accepted: v.AcceptedAt(now)})
 	}
@@ -78,7 +77,8 @@ func Recorded(k *keyring.Key, now time.Time) Judgement {
 	for i, v := range oldVersions(k) {
 		l := Judgement{Rollover: Rollover{From: v.Number, Promoted: v.SupersededTime, Deadline: v.AcceptedUntil}, Accepted: v.AcceptedAt(now)}
 		l.Report.Status = OnTrack
-		if status := Status(v.Health); status == Failed || l.Accepted && status != "" { // a version that has ended has left nobody behind
+		// Older plugins left the last health in a version whose rollover had completed.
+		if status := Status(v.Health); status == Failed || status != "" && (l.Accepted || v.JudgedAtPercent == unsettled) {
 			l.Report.Status = status
 		}
 		if i == 0 || l.compare(&worst) < 0 {
@@ -92,20 +92,21 @@ func Recorded(k *keyring.Key, now time.Time) Judgement {
 // and are still accepted, or can be restored for clients left behind, and the active one if
 // another is pending. If there is none of these but a pending version, it returns the one
 // before that.
-func oldVersions(k *keyring.Key) []keyring.Version {
+func oldVersions(k *keyring.Key) []*keyring.Version {
 	if !k.RollingOver() {
 		return nil
 	}
 	next, pending := k.Pending()
 	pending = pending && !next.AwaitsUse()
-	var left []keyring.Version
-	for _, v := range k.Versions {
+	var left []*keyring.Version
+	for i := range k.Versions {
+		v := &k.Versions[i]
 		if v.State == keyring.StateRetiring && !v.AwaitsRotation() || v.LeftBehind() || pending && v.State == keyring.StateActive {
 			left = append(left, v)
 		}
 	}
 	if before := len(k.Versions) - 2; len(left) == 0 && before >= 0 {
-		left = append(left, k.Versions[before])
+		left = append(left, &k.Versions[before])
 	}
 	return left
 }
@@ -129,7 +130,7 @@ func rolloverOf(k *keyring.Key, from *keyring.Version, known Known, now time.Tim
 	use := known.Versions
 	r := Rollover{
 		From: from.Number, To: successorOf(k, from), Promoted: from.SupersededTime, Planned: from.OverlapEnds, Deadline: from.AcceptedUntil,
-		KnownSince: known.Since, StaleBefore: from.StaleBefore,
+		KnownSince: known.Since,
 	}
 	if from.StateAt(now).Ended() {
 		r.Ended = from.AcceptedUntil
@@ -144,12 +145,8 @@ func rolloverOf(k *keyring.Key, from *keyring.Version, known Known, now time.Tim
 	}
 	shown := usage.DisplayNames(names)
 	for name := range names {
-		s := Source{Name: shown[name], Old: useOf(use[from.Number].Sources[name], now)}
-		for number, v := range use {
-			if isSuccessor(k, from.Number, number) {
-				s.New = addUse(s.New, useOf(v.Sources[name], now))
-			}
-		}
+		s := SourceOf(k, use, from.Number, name, now)
+		s.Name = shown[name]
 		r.Sources = append(r.Sources, s)
 	}
 	slices.SortFunc(r.Sources, func(a, b Source) int { return strings.Compare(a.Name, b.Name) })
@@ -164,27 +161,4 @@ func rolloverOf(k *keyring.Key, from *keyring.Version, known Known, now time.Tim
 func isSuccessor(k *keyring.Key, from, number int) bool {
 	v, ok := k.Version(number)
 	return ok && number != from && (number > from || v.State == keyring.StateActive)
-}
-
-func useOf(s usage.Source, now time.Time) Use {
-	u := Use{Total: s.Count, Refused: s.Refused, Stale: s.Stale, LastUsed: s.LastUsed, Networks: s.Networks}
-	least := now.Add(-Recent).Unix() / 60
-	for slot, n := range s.Minutes {
-		if m, err := strconv.ParseInt(slot, 10, 64); err == nil && m > least {
-			u.Recently += n
-		}
-	}
-	return u
-}
-
-func addUse(a, b Use) Use {
-	a.Total += b.Total
-	a.Recently += b.Recently
-	a.Refused += b.Refused
-	a.Stale += b.Stale
-	a.Networks = a.Networks.Plus(b.Networks)
-	if b.LastUsed.After(a.LastUsed) {
-		a.LastUsed = b.LastUsed
-	}
-	return a
 }

@@ -19,7 +19,11 @@ func (w *Watch) RecordStaleUse(ctx context.Context, k *keyring.Key, number int, 
 			continue
 		}
 		report := rolloverOf(k, v, w.read(ctx, k.ID, c.Now), c.Now).Judge(c.Now)
-		return report.Status == Failed && recordHealth(k, v, c, report)
+		if !report.refused {
+			return false
+		}
+		report.Status, v.JudgedAtPercent = Failed, unsettled // also if the client has moved since
+		return recordHealth(k, v, c, report)
 	}
 	return false
 }

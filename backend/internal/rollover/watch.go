@@ -71,17 +71,29 @@ func (w *Watch) Amend(ctx context.Context, prev, next *keyring.Key, r *role.Role
 	}
 	use := sync.OnceValue(func() Known { return w.read(ctx, next.ID, c.Now) })
 	for _, v := range prev.Versions {
-		if _, kept := next.Version(v.Number); !kept && v.State == keyring.StateRetiring && !v.AwaitsRotation() {
-			v.AcceptedUntil = clock.NoLater(v.AcceptedUntil, c.Now) // it was removed as soon as it had ended
-			recordEnd(next, &v, use(), c)
+		if _, kept := next.Version(v.Number); kept {
+			continue
+		}
+		if v.State == keyring.StateRetiring && !v.AwaitsRotation() { // it was removed as soon as it had ended
+			v.AcceptedUntil = clock.NoLater(v.AcceptedUntil, c.Now)
+			w.recordEnd(ctx, next, &v, r, use(), c)
+		} else if isUnsettled(&v) {
+			w.recordCompleted(ctx, next, &v, r, rolloverOf(next, &v, use(), c.Now).Judge(c.Now), c)
 		}
 	}
 	for i := range next.Versions {
-		switch v := &next.Versions[i]; {
+		v := &next.Versions[i]
+		switch old, _ := prev.Version(v.Number); {
 		case overlapEnded(prev, v):
-			recordEnd(next, v, use(), c)
+			w.recordEnd(ctx, next, v, r, use(), c)
+		case isUnsettled(&old) && v.State.Ended() && !v.LeftBehind():
+			w.recordCompleted(ctx, next, v, r, rolloverOf(next, v, use(), c.Now).Judge(c.Now), c)
+		case isUnsettled(v) && v.Health != "" && isFirstUsed(prev, next):
+			if report := rolloverOf(next, v, use(), c.Now).Judge(c.Now); report.Status == OnTrack {
+				v.Health = ""
+			}
 		case broughtBack(prev, v, c.Now):
-			// Uses that were refused before do not count any more.
+			// Older plugins need to know how many uses were refused before.
 			v.Health, v.StaleBefore = "", 0
 			for _, s := range use().Versions[v.Number].Sources {
 				v.StaleBefore += s.Stale
@@ -142,8 +154,9 @@ func isToJudge(k *keyring.Key, v *keyring.Version, r *role.Role, now time.Time) 
 func recordProgress(k *keyring.Key, v *keyring.Version, r *role.Role, use Known, c keyring.Cause) {
 	point, look := passed(v, r.Reminders, c.Now), passed(v, looks, c.Now)
 	report := rolloverOf(k, v, use, c.Now).Judge(c.Now)
-	if point > v.Reminded && len(report.Laggards) > 0 {
-		detail := fmt.Sprintf("%d%% of the overlap is over; still on version %d: %s", point, v.Number, laggardNames(report.Laggards))
+	left := slices.DeleteFunc(slices.Clone(report.Laggards), func(l Laggard) bool { return !l.counts })
+	if point > v.Reminded && len(left) > 0 {
+		detail := fmt.Sprintf("%d%% of the overlap is over; still on version %d: %s", point, v.Number, laggardNames(left))
 		k.Record(c, keyring.EventRolloverReminder, v.Number, detail)
 	}
 	if look > 0 && len(report.Laggards) == 0 {
@@ -165,14 +178,47 @@ func broughtBack(before *keyring.Key, v *keyring.Version, now time.Time) bool {
 	return was && old.StateAt(before.Now(now)).Ended() && v.AcceptedAt(now)
 }
 
-// recordEnd records whether the rollover away from v, which has ended, has completed or failed.
-func recordEnd(k *keyring.Key, v *keyring.Version, use Known, c keyring.Cause) {
+// unsettled is the JudgedAtPercent of a version that has ended, and whose rollover has not completed.
+const unsettled = 100
+
+// isUnsettled reports whether the rollover away from v is judged once more when v can no longer be restored.
+func isUnsettled(v *keyring.Version) bool { return v.LeftBehind() && v.JudgedAtPercent == unsettled }
+
+// isFirstUsed reports whether a change records the first use of a version.
+func isFirstUsed(prev, next *keyring.Key) bool {
+	return slices.ContainsFunc(next.EventsSince(prev), func(e keyring.Event) bool { return e.Type == keyring.EventVersionFirstUsed })
+}
+
+// recordEnd records that the rollover away from v, which has just ended, has failed or completed. If
+// somebody has not been seen since, it is neither.
+func (w *Watch) recordEnd(ctx context.Context, k *keyring.Key, v *keyring.Version, r *role.Role, use Known, c keyring.Cause) {
 	report := rolloverOf(k, v, use, c.Now).Judge(c.Now)
-	event := keyring.EventRolloverCompleted
-	if report.Status == Failed {
-		event, v.Health = keyring.EventRolloverFailed, string(report.Status)
+	v.Health, v.JudgedAtPercent = "", unsettled
+	switch {
+	case report.Status == Failed || report.refused || report.aboutToFail:
+		v.Health = string(Failed)
+		k.Record(c, keyring.EventRolloverFailed, v.Number, strings.Join(report.Evidence, "; "))
+	case report.Status != OnTrack:
+		v.Health = string(report.Status)
+	default:
+		w.recordCompleted(ctx, k, v, r, report, c)
 	}
-	k.Record(c, event, v.Number, strings.Join(report.Evidence, "; "))
+}
+
+// recordCompleted records that the rollover away from v has completed, if nobody needs v any more.
+func (w *Watch) recordCompleted(ctx context.Context, k *keyring.Key, v *keyring.Version, r *role.Role, report Report, c keyring.Cause) {
+	if report.Clients != Safe || report.unproven {
+		return
+	}
+	with := k
+	if _, kept := k.Version(v.Number); !kept {
+		with = k.Clone()
+		with.Versions = slices.Insert(with.Versions, 0, *v)
+	}
+	if w.Uses.Drained(ctx, with, v.Number, min(r.DrainQuietPeriod, improveAfter(v)), c.Now).Drained {
+		v.Health, v.JudgedAtPercent = "", 0
+		k.Record(c, keyring.EventRolloverCompleted, v.Number, strings.Join(report.Evidence, "; "))
+	}
 }
 
 // improveAfter returns how long after its last change the health of a rollover may be recorded

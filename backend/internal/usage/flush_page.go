@@ -119,7 +119,7 @@ func (s *Store) takeAdditions(ctx context.Context, k *page.Key, id string) page.
 		return nil
 	}
 	for _, f := range missing {
-		d.Add(f.Version, f.Source, page.Addition{Tally: page.Tally{Count: 1, Networks: unknownAt(f.At)}, LastUsed: f.At})
+		d.Add(f.Version, f.Source, page.Addition{Tally: page.Tally{Count: 1, Networks: unknownAt(f.At)}, LastUsed: f.At, Accepted: page.AcceptedAt(f.At)})
 	}
 	return d
 }

@@ -48,7 +48,7 @@ func (r *record) moveUnflushed(d page.Delta) {
 			if src.unflushed.Count == 0 && src.unflushed.Refused == 0 && len(src.unflushed.Networks) == 0 {
 				continue
 			}
-			d.Add(number, name, page.Addition{Tally: src.unflushed, LastUsed: src.LastUsed})
+			d.Add(number, name, page.Addition{Tally: src.unflushed, LastUsed: src.LastUsed, Accepted: src.accepted})
 			src.unflushed = page.Tally{}
 		}
 	}
@@ -132,7 +132,7 @@ func (t *Tracker) addLive(keyID string, use map[int]Version, now time.Time) {
 	}
 	for number, sources := range s.orphans[keyID] {
 		for name, a := range sources {
-			add(number, name, Source{Count: a.Count, Refused: a.Refused, Stale: a.Stale, LastUsed: a.LastUsed, Hours: page.Slots(a.Hours), Codes: a.Codes.ByCode(), Networks: a.Networks})
+			add(number, name, Source{Count: a.Count, Refused: a.Refused, Stale: a.Stale, LastUsed: a.LastUsed, accepted: a.Accepted, Hours: page.Slots(a.Hours), Codes: a.Codes.ByCode(), Networks: a.Networks})
 		}
 	}
 	r, ok := s.keys.Peek(keyID)
@@ -142,7 +142,7 @@ func (t *Tracker) addLive(keyID string, use map[int]Version, now time.Time) {
 	for number, v := range r.versions {
 		for name, src := range v.sources {
 			add(number, name, Source{
-				Count: src.unflushed.Count, Refused: src.unflushed.Refused, Stale: src.unflushed.Stale, LastUsed: src.LastUsed,
+				Count: src.unflushed.Count, Refused: src.unflushed.Refused, Stale: src.unflushed.Stale, LastUsed: src.LastUsed, accepted: src.accepted,
 				Codes: src.unflushed.Codes.ByCode(), Networks: src.unflushed.Networks, Hours: page.Slots(src.unflushed.Hours), Minutes: page.Slots(src.minutes.From(now.Unix()/60 - 59)),
 			})
 		}
@@ -158,4 +158,16 @@ func (t *Tracker) KnownSince(keyID string) time.Time {
 		return r.since
 	}
 	return s.since
+}
+
+// LastAccepted returns when a key was last accepted, with any version and from any source, as far as
+// memory knows.
+func (t *Tracker) LastAccepted(keyID string) time.Time {
+	s := t.shard(keyID)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r, ok := s.keys.Peek(keyID); ok {
+		return timeOf(r.accepted)
+	}
+	return time.Time{}
 }

@@ -151,7 +151,7 @@ func (l *snapshot) use(i int) (use map[int]Version, dropped int, err error) {
 		for number, sources := range k.Versions {
 			v := of(number)
 			for name, s := range sources {
-				v.add(name, Source{Count: s.Count, Refused: s.Refused, Stale: s.Stale, LastUsed: s.LastTime(), Hours: page.Slots(s.Hours), Codes: s.Codes.ByCode(), Networks: s.AllNetworks()})
+				v.add(name, Source{Count: s.Count, Refused: s.Refused, Stale: s.Stale, LastUsed: s.LastTime(), accepted: s.Accepted(), Hours: page.Slots(s.Hours), Codes: s.Codes.ByCode(), Networks: s.AllNetworks()})
 			}
 			use[number] = v
 		}
@@ -159,7 +159,7 @@ func (l *snapshot) use(i int) (use map[int]Version, dropped int, err error) {
 	for _, f := range one.noted {
 		v := of(f.Version)
 		if v.Sources[f.Source].Count == 0 {
-			v.add(f.Source, Source{Count: 1, LastUsed: f.At, Networks: unknownAt(f.At)})
+			v.add(f.Source, Source{Count: 1, LastUsed: f.At, accepted: page.AcceptedAt(f.At), Networks: unknownAt(f.At)})
 		}
 		use[f.Version] = v
 	}

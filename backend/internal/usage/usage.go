@@ -119,6 +119,8 @@ type record struct {
 	since    time.Time
 	versions map[int]*version
 	weight   int
+	// accepted is the last accepted use, in nanoseconds since 1970.
+	accepted int64
 }
 
 // version is what memory knows of the use of one version.
@@ -187,7 +189,7 @@ func (t *Tracker) Add(now time.Time, keyID string, number int, source string, n 
 	minutes := len(src.minutes)
 	src.add(now, n)
 	r.weight += len(src.minutes)/minutesPerWeight - minutes/minutesPerWeight
-	v.lastUsed = clock.Later(v.lastUsed, now)
+	v.lastUsed, r.accepted = clock.Later(v.lastUsed, now), max(r.accepted, src.accepted.Last)
 	s.dirty[keyID] = struct{}{}
 	if r.weight != before || !ok {
 		s.weight += r.weight - before
@@ -218,7 +220,7 @@ func (t *Tracker) FirstUse(at time.Time, keyID string, number int, source string
 		case src.saved:
 			return nil
 		case src.Count > 0:
-			first.Source, first.At = name, src.LastUsed
+			first.Source, first.At = name, timeOf(src.accepted.Last)
 			return first
 		}
 	}
@@ -251,6 +253,7 @@ func (src *Source) add(now time.Time, n Counts) {
 		src.unflushed.Networks.Note(of, now)
 	}
 	if n.Accepted > 0 {
+		src.accepted.Add(page.AcceptedAt(now))
 		src.minutes.Add(now.Unix()/60, n.Accepted, keepMinutes)
 		src.unflushed.Hours.Add(now.Unix()/3600, n.Accepted, page.KeepHours)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage/page"
+	keyrecord "github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
 type (
@@ -36,7 +37,8 @@ type Source struct {
 	Count   uint64
 	Refused uint64
 	// Stale is how many of Refused were refused because the version had retired or expired.
-	Stale    uint64
+	Stale uint64
+	// LastUsed is the last use, whether accepted or refused.
 	LastUsed time.Time
 	// Codes are the refused uses by the code that refused them. Only a Store fills them.
 	Codes map[Code]RefusalCount
@@ -49,6 +51,7 @@ type Source struct {
 	// Networks are the client networks of the accepted uses. Only a Store fills them.
 	Networks Networks
 
+	accepted page.Accepted
 	// saved is set once storage knows that the version was accepted from this source.
 	saved bool
 	// unflushed are the counts that no page has yet.
@@ -67,6 +70,7 @@ func (v *Version) add(name string, s Source) {
 	old.Refused += s.Refused
 	old.Stale += s.Stale
 	old.LastUsed = clock.Later(old.LastUsed, s.LastUsed)
+	old.accepted.Add(s.accepted)
 	old.Hours = addSlots(old.Hours, s.Hours)
 	old.Minutes = addSlots(old.Minutes, s.Minutes)
 	old.Codes = addCodes(old.Codes, s.Codes)
@@ -95,30 +99,76 @@ func dropHours(hours map[string]uint64, before int64) {
 	})
 }
 
-// LastAccepted returns the beginning of the hour in which the version was last accepted. It is
-// zero if the version never was, or if that hour is no longer kept and the source was also
-// refused, so that its last use may be a refused one.
-func (v *Version) LastAccepted() time.Time {
-	last := int64(0)
-	for _, s := range v.Sources {
-		for slot := range s.Minutes {
-			if minute, err := strconv.ParseInt(slot, 10, 64); err == nil {
-				last = max(last, minute/60)
-			}
-		}
-		for slot := range s.Hours {
-			if hour, err := strconv.ParseInt(slot, 10, 64); err == nil {
-				last = max(last, hour)
-			}
-		}
-		if s.Count > 0 && s.Refused == 0 && !s.LastUsed.IsZero() {
-			last = max(last, page.HourOf(s.LastUsed))
-		}
-	}
-	if last == 0 {
+func timeOf(nanoseconds int64) time.Time {
+	if nanoseconds == 0 {
 		return time.Time{}
 	}
-	return time.Unix(last*3600, 0).UTC()
+	return time.Unix(0, nanoseconds).UTC()
+}
+
+// FirstAccepted returns when the source was first accepted, or a time long ago if that is no longer known.
+func (s *Source) FirstAccepted() time.Time { return timeOf(s.accepted.First) }
+
+// LastAccepted returns when the source was last accepted. If an older plugin has stored a refusal after
+// that, it is the beginning of that hour, or zero if the hour is no longer kept.
+func (s *Source) LastAccepted() time.Time {
+	last := timeOf(s.accepted.Last)
+	if last.IsZero() {
+		for slot := range s.Hours {
+			if hour, err := strconv.ParseInt(slot, 10, 64); err == nil {
+				last = clock.Later(last, time.Unix(hour*3600, 0).UTC())
+			}
+		}
+	}
+	return last
+}
+
+// AcceptedAtLatest is LastAccepted, but the latest possible time where that is not exact.
+func (s *Source) AcceptedAtLatest() time.Time {
+	switch last := s.LastAccepted(); {
+	case s.accepted.Last != 0 || s.Count == 0:
+		return last
+	case last.IsZero():
+		return s.LastUsed
+	default:
+		return clock.NoLater(last.Add(time.Hour), s.LastUsed)
+	}
+}
+
+// LastRefused returns when the source was last refused with a code, as exactly as that is known.
+func (s *Source) LastRefused(code Code) time.Time {
+	if last := s.Codes[code].Last; !last.Equal(s.LastUsed.Truncate(time.Millisecond)) || s.LastUsed.UnixNano() == s.accepted.Last {
+		return last
+	}
+	return s.LastUsed
+}
+
+// LastStale returns when the source was last refused because the version had retired or expired.
+func (s *Source) LastStale() time.Time {
+	if s.Stale == 0 {
+		return time.Time{}
+	}
+	if last := clock.Later(s.LastRefused(keyrecord.CodeRetired), s.LastRefused(keyrecord.CodeExpired)); !last.IsZero() {
+		return last
+	}
+	return s.LastUsed // an older plugin stored no codes
+}
+
+// Used returns the time that is shown as the last use of the version: the last accepted one.
+func (v *Version) Used() (last time.Time) {
+	for _, s := range v.Sources {
+		last = clock.Later(last, s.AcceptedAtLatest())
+	}
+	return last
+}
+
+// LastAccepted returns the beginning of the hour in which the version was last accepted, zero if that is
+// not known.
+func (v *Version) LastAccepted() (last time.Time) {
+	for _, s := range v.Sources {
+		last = clock.Later(last, s.LastAccepted().Truncate(time.Hour))
+	}
+	return last
 }
 
 // unknownAt returns the Networks of a use at the time at whose network is unknown.

@@ -11,6 +11,7 @@ type Delta map[int]map[string]Addition
 type Addition struct {
 	Tally
 	LastUsed time.Time
+	Accepted Accepted
 }
 
 // Tally counts uses.
@@ -36,6 +37,7 @@ func (d Delta) Add(number int, name string, a Addition) {
 	sum.Count += a.Count
 	sum.Refused += a.Refused
 	sum.Stale += a.Stale
+	sum.Accepted.Add(a.Accepted)
 	sum.Codes.addAll(a.Codes)
 	sum.Networks = sum.Networks.Plus(a.Networks)
 	if a.LastUsed.After(sum.LastUsed) {

@@ -41,6 +41,9 @@ type Source struct {
 	Codes Refusals `json:"o,omitempty"`
 	// Networks are those of the accepted uses. See AllNetworks.
 	Networks Networks `json:"n,omitempty"`
+	// FirstAccepted and LastAccepted are in milliseconds, as LastUsed is. Older plugins drop them. See Accepted.
+	FirstAccepted int64 `json:"f,omitempty"`
+	LastAccepted  int64 `json:"a,omitempty"`
 }
 
 // LastTime returns when the source was last seen, whether accepted or refused. It is zero if it

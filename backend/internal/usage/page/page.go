@@ -220,10 +220,13 @@ func (p *Page) Add(keyID string, d Delta, o Oldest) {
 				stored[name] = s
 			}
 			s.Networks = s.AllNetworks().Plus(add.Networks)
+			accepted := s.Accepted()
+			accepted.Add(add.Accepted)
 			s.Count += add.Count
 			s.Refused += add.Refused
 			s.Stale += add.Stale
 			s.Codes.addAll(add.Codes)
+			s.setAccepted(number, accepted)
 			if !add.LastUsed.IsZero() {
 				s.LastUsed = max(s.LastUsed, add.LastUsed.UnixMilli())
 			}

@@ -179,7 +179,7 @@ func fullWeek(keys int) *Page {
 		week.Add(490_000+h, 350+uint64(h), lastSlot)
 	}
 	for i := range keys {
-		add := Addition{Tally{Count: 1000, Hours: week}, time.UnixMilli(1_767_574_200_000)}
+		add := Addition{Tally: Tally{Count: 1000, Hours: week}, LastUsed: time.UnixMilli(1_767_574_200_000)}
 		p.Add(fmt.Sprintf("key%09d", i), Delta{1: {"entity:0f5c3e9a-7d10-4c1b-9f0e-1c2d3e4f5a6b|eu": add, "entity:0f5c3e9a-7d10-4c1b-9f0e-1c2d3e4f5a6b|us": add}},
 			Oldest{Hours: 490_000 + KeepTotals - 168})
 	}

@@ -45,6 +45,11 @@ func (k *Key) sizeFrom(first int64) int {
 func (s *Source) sizeFrom(first int64) int {
 	const field = len(`,"c":`)
 	last := digits(uint64(s.LastUsed)) //nolint:gosec // a negative one is taken for longer than it is
+	for _, t := range [...]int64{s.FirstAccepted, s.LastAccepted} {
+		if t != 0 {
+			last += field + digits(uint64(t)) //nolint:gosec // the same
+		}
+	}
 	return 16 + 6*field + s.Networks.size() + digits(s.Count) + digits(s.Refused) + digits(s.Stale) + last + s.Hours.From(first).size() + s.Codes.size()
 }
 

@@ -55,16 +55,16 @@ func TestExplainNamesTheCauseAndTheCommand(t *testing.T) {
 			id.Refusals = map[string]engine.Refusal{"RETIRED": {Last: now.Add(-48 * time.Hour)}}
 		}), key, nil, "not refused within a day", ""},
 		"will be refused": {well(nil), key, &engine.Rollover{Clients: engine.ClientsMissing, HelpVersion: 1, HelpDeadline: now.Add(-time.Hour), Remedy: helps(engine.Extend)},
-			"has used only version 1 and will be refused at its next request, because that version ended at 2026-01-05 11:00", "extend/acme version=1 overlap_period=24h"},
+			"used version 1 last and will be refused if it comes back with it, because that version ended at 2026-01-05 11:00", "extend/acme version=1 overlap_period=24h"},
 		"a network is left behind": {well(nil), key, &engine.Rollover{
 			From: 1, Clients: engine.ClientsLate, HelpVersion: 1, HelpDeadline: now.Add(time.Hour), Remedy: helps(engine.Extend),
 			Laggards: []engine.Laggard{from("203.0.113.0/24", 300), from("203.0.113.0/24", 168)},
-		}, "203.0.113.0/24 still uses the old key, last at 09:12.", "extend/acme version=1 overlap_period=24h"},
+		}, "203.0.113.0/24 used the old key last at 09:12.", "extend/acme version=1 overlap_period=24h"},
 		"one of another old version, too": {well(nil), key, &engine.Rollover{
 			From: 2, Clients: engine.ClientsLate, HelpVersion: 1, HelpDeadline: now.Add(time.Hour), Remedy: helps(engine.Extend),
 			Evidence: []string{"version 3 has never been used"}, Laggards: []engine.Laggard{from("203.0.113.0/24", 1)},
 			Versions: []engine.Leaving{{From: 2, Laggards: []engine.Laggard{from("203.0.113.0/24", 1)}}, {From: 1, Laggards: []engine.Laggard{from("192.0.2.0/24", 60)}}},
-		}, "version 1 and will be refused when that ends. 192.0.2.0/24 still uses the old key, last at 11:00. This", "extend/acme version=1 overlap_period=24h"},
+		}, "version 1 last and will be refused when that ends. 192.0.2.0/24 used the old key last at 11:00. This", "extend/acme version=1 overlap_period=24h"},
 		"one of another old version only": {well(nil), key, &engine.Rollover{
 			From: 2, Clients: engine.ClientsMissing, HelpVersion: 1, HelpDeadline: now.Add(-time.Hour), Remedy: helps(engine.Extend),
 			Evidence: []string{"version 3 has never been used"}, Laggards: []engine.Laggard{from("203.0.113.0/24", 1)},
@@ -80,15 +80,18 @@ func TestExplainNamesTheCauseAndTheCommand(t *testing.T) {
 		"leaked": {refused("COMPROMISED", engine.Refusal{Version: 1, Remedy: engine.Remedy{Help: engine.HandOver, Incident: "log"}}), key, nil,
 			"ended because it has leaked: those of a third party, or of the client", "apikeys handover acme"},
 		"leaked, and replaced": {refused("COMPROMISED", engine.Refusal{Version: 1, Remedy: engine.Remedy{Help: engine.Investigate, Incident: "log"}}), key, nil,
-			"Its client uses the new one, so a third party may have it", "apikeys incident show log"},
+			"No client is known to be cut off, so a third party may have it", "apikeys incident show log"},
 		"leaked, undecided": {refused("FORBIDDEN_SOURCE", engine.Refusal{Version: 1, Remedy: engine.Remedy{Help: engine.Investigate, Incident: "log"}}), key, nil,
-			"version 1 of acme, which is reported as leaked (incident log), and are refused with FORBIDDEN_SOURCE. It was", "apikeys incident show log"},
+			"It or a newer version is reported as leaked (incident log). It was", "apikeys incident show log"},
 		"leaked, in its overlap": {refused("FORBIDDEN_SOURCE", engine.Refusal{Version: 1, Remedy: engine.Remedy{Help: engine.HandOver, Incident: "log"}}), key, nil,
 			"reported as leaked (incident log)", "apikeys handover acme"},
 		"nothing left":       {engine.Identity{Code: "REVOKED", Version: 2, Remedy: helps(engine.Rotate), Decision: alice}, key, nil, "version 2, which was revoked (by userpass-alice", "vault read apikeys/history/acme"},
 		"too old":            {engine.Identity{Code: "EXPIRED", Version: 2, Remedy: helps(engine.Rotate)}, key, nil, "If the client should still have access, ", "vault write -force apikeys/rotate/acme"},
 		"an unknown address": {refused("FORBIDDEN_SOURCE", engine.Refusal{Version: 2, Remedy: helps(engine.Allow)}), key, nil, "The access log of its gateway has the address", "vault read apikeys/keys/acme"},
 		"an unknown scope":   {refused("INSUFFICIENT_SCOPE", engine.Refusal{Version: 2, Remedy: helps(engine.Allow)}), key, nil, "a scope that the response to its client names", "vault read apikeys/keys/acme"},
+		"cut off":            {engine.Identity{Code: "MALFORMED", Remedy: helps(engine.HandOver)}, key, nil, "has the id of acme and none of its secrets", "apikeys handover acme"},
+		"older, cut off":     {engine.Identity{Code: "MALFORMED", Remedy: helps(engine.NoHelp)}, key, nil, "has the id of acme and none of its secrets", ""},
+		"doubtful":           {well(func(id *engine.Identity) { id.Cause = engine.CauseDoubtful }), key, nil, "Ask the customer whether this was them", "vault read apikeys/history/acme"},
 		// Commit 433cc90 answers no help, and no time since which refusals are known.
 		"older, refused":     {engine.Identity{Code: "DISABLED"}, &off, nil, "It is unknown whether its client needs help", ""},
 		"older, left behind": {engine.Identity{Code: "VALID", Current: 2, Refusals: map[string]engine.Refusal{"RETIRED": {Count: 1, Last: now}}}, key, nil, "was refused with RETIRED. It was refused once, at 2026-01-05 12:00. It is unknown whether its client needs help", ""},
@@ -166,10 +169,11 @@ func TestARolloverThatHasFailedIsUrgentNow(t *testing.T) {
 				r.Deadline = now.Add(-time.Hour)
 				r.HelpDeadline = r.Deadline
 			}
-			if old {
-				r.Clients = ""
+			want := Urgent
+			if r.Attention = "now"; old {
+				r.Clients, r.Attention, want = "", "", Soon
 			}
-			if f, needed := a.Rollover("acme", r); !needed || f.Urgency != Urgent || f.By.IsZero() != (health == "failed") {
+			if f, needed := a.Rollover("acme", r); !needed || f.Urgency != want || f.By.IsZero() != (health == "failed") {
 				t.Errorf("%s, an old engine %t: %+v", health, old, f)
 			}
 		}
@@ -191,7 +195,7 @@ func TestWhatRefusesAClientSoonestStandsFirst(t *testing.T) {
 		{"at risk today", engine.ClientsLate, "at_risk", time.Hour}, {"stalled at the end", engine.ClientsLate, "stalled", time.Minute},
 		{"refused", engine.ClientsRefused, "failed", -time.Minute},
 	} {
-		f, needed := a.Rollover(r.name, &engine.Rollover{Health: r.health, Clients: r.clients, HelpVersion: 1, HelpDeadline: now.Add(r.left), Remedy: engine.Remedy{Help: engine.HandOver}})
+		f, needed := a.Rollover(r.name, &engine.Rollover{Health: r.health, Clients: r.clients, HelpVersion: 1, HelpDeadline: now.Add(r.left), Remedy: engine.Remedy{Help: engine.HandOver, Attention: attentionIn(r.left)}})
 		if !needed || f.By.IsZero() != (r.left < 0) || f.Command != a.Commands.Apikeys("handover", r.name) {
 			t.Errorf("%s: %+v", r.name, f)
 		}
@@ -208,11 +212,19 @@ func TestWhatRefusesAClientSoonestStandsFirst(t *testing.T) {
 		t.Errorf("all have changed, and it says %+v", f)
 	}
 	f, needed := a.Rollover("leaked", &engine.Rollover{Clients: engine.ClientsLate, HelpVersion: 1, Remedy: engine.Remedy{Help: engine.HandOver, Incident: "log"}})
-	if !needed || !strings.Contains(f.Text, "version 1, which has leaked (incident log)") {
+	if !needed || !strings.Contains(f.Text, "version 1, which has leaked or is older than one that has (incident log)") {
 		t.Errorf("of a leaked version it says %+v", f)
 	}
 	f, needed = a.Rollover("older", &engine.Rollover{Health: "at_risk", From: 1, To: 2})
 	if !needed || !strings.Contains(f.Text, "unknown whether its client needs help") || strings.Contains(f.Command, "extend") {
 		t.Errorf("with an older engine it says %+v", f)
 	}
+}
+
+// attentionIn returns what the engine says of a version with late clients that ends after left.
+func attentionIn(left time.Duration) string {
+	if left < 24*time.Hour {
+		return "now"
+	}
+	return "soon"
 }

@@ -27,7 +27,7 @@ var checkups = [...]checkup{
 	{"storage", "", readOnly},
 	{"audit log", "", unhashedSecrets},
 	{"incidents", "no incident waits for a decision", undecided},
-	{"refused clients", "no client is refused", refusedClients},
+	{"refused clients", "no client of an existing key was refused in the last 24 hours for a reason that still holds", refusedClients},
 	{"rollovers", "no client is left behind", leftClients},
 	{"new keys", "every new key was fetched within a day", uncollected},
 	{"roles", "all roles rotate their keys", still},
@@ -110,7 +110,7 @@ func still(ctx context.Context, a *Advisor) ([]Finding, error) {
 		}
 		switch {
 		case !r.Enabled:
-			found = append(found, a.disabledRole(Soon, name, &engine.Decision{By: r.DisabledBy, Time: r.DisabledTime, Reason: r.DisabledReason}, nil))
+			found = append(found, a.disabledRole(Known, name, &engine.Decision{By: r.DisabledBy, Time: r.DisabledTime, Reason: r.DisabledReason}, nil))
 		case r.Stopped && (r.Period > 0 || r.Schedule != ""):
 			found = append(found, Finding{Urgency: Someday, Advice: Advice{
 				Text:    fmt.Sprintf("The keys of the role %s do not rotate, because automatic rotation is disabled.", name),

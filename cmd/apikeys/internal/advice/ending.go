@@ -37,7 +37,7 @@ func (e *endingKeys) add(a *Advisor, k *engine.Key) {
 	if at == maxListed {
 		return
 	}
-	e.first = slices.Insert(e.first, at, Finding{Urgency: Someday, Key: k.Name, Contact: k.Contact(), By: k.Expires, Advice: Advice{
+	e.first = slices.Insert(e.first, at, Finding{Urgency: Someday, Cause: causeEnding, Customer: k.Metadata[ownName], Key: k.Name, Contact: k.Contact(), By: k.Expires, Advice: Advice{
 		Text:    fmt.Sprintf("%s has an end date, after which its client is refused. If its contract is renewed, it needs a later expire_time.", k.Name),
 		Command: a.Commands.Read("keys/" + k.Name),
 	}})
@@ -47,7 +47,7 @@ func (e *endingKeys) add(a *Advisor, k *engine.Key) {
 // findings returns the first keys to end, and how to see the others.
 func (e *endingKeys) findings(a *Advisor) []Finding {
 	if more := e.all - len(e.first); more > 0 {
-		return append(e.first, Finding{Urgency: Someday, Advice: Advice{
+		return append(e.first, Finding{Urgency: Someday, Cause: causeEnding, Keys: more, Advice: Advice{
 			Text:    fmt.Sprintf("%s more will end within %d days. This list has their expire_time.", console.Plural(more, "key"), daysAhead),
 			Command: a.Commands.Apikeys("keys", "-format=json"),
 		}})

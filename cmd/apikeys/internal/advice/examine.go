@@ -20,6 +20,8 @@ const (
 	Urgent Urgency = iota
 	Soon
 	Someday
+	// Known needs nobody. A report has one line for each cause of such findings.
+	Known
 )
 
 // Finding is something that needs somebody.
@@ -31,6 +33,12 @@ type Finding struct {
 	Incident string `json:"incident,omitempty"`
 	// Contact is who is responsible for the key, according to its metadata.
 	Contact string `json:"contact,omitempty"`
+	// Customer is the customer's own name, if the key has one.
+	Customer string `json:"customer,omitempty"`
+	// Cause is the same for findings of one kind, and empty for those that are not about the clients of keys.
+	Cause string `json:"cause,omitempty"`
+	// Keys is the number of keys, if the finding is about several.
+	Keys int `json:"keys,omitempty"`
 	// By is the time by which somebody is needed.
 	By time.Time `json:"by,omitzero"`
 	// later is set if the finding is urgent, but what ends before the next look comes first.
@@ -42,6 +50,8 @@ type Finding struct {
 // Report has everything that needs somebody, the worst first.
 type Report struct {
 	Findings []Finding `json:"findings"`
+	// Known has one line for each cause that needs nobody.
+	Known []Finding `json:"good_to_know,omitempty"`
 	// Ending has the keys that end as a whole in the next days, the first to end first. It is
 	// apart from Findings, because somebody has set these dates on purpose.
 	Ending []Finding `json:"ending,omitempty"`
@@ -97,6 +107,9 @@ func (a *Advisor) Examine(ctx context.Context) (*Report, error) {
 		return nil, refusal
 	}
 	r.Findings, r.Ending, r.Unread = a.inOrder(r.Findings), a.ending, a.unread
+	if i := slices.IndexFunc(r.Findings, func(f Finding) bool { return f.Urgency == Known }); i >= 0 {
+		r.Findings, r.Known = r.Findings[:i], a.Summarize(r.Findings[i:], 0)
+	}
 	return r, nil
 }
 
@@ -137,7 +150,7 @@ func withoutRepeats(all []Finding) []Finding {
 	}
 	return slices.DeleteFunc(all, func(f Finding) bool {
 		again := commands[f.Key+" "+f.Command] || f.vague && explained[f.Key]
-		commands[f.Key+" "+f.Command] = f.Command != ""
+		commands[f.Key+" "+f.Command] = f.Command != "" && f.Keys == 0
 		return again
 	})
 }

@@ -16,10 +16,24 @@ import (
 // unknownHelp is what the commands say if the engine does not know what helps.
 const unknownHelp = "It is unknown whether its client needs help, because the plugin on the server is older than this command."
 
+// urgencyOf returns how soon somebody is needed. With an older engine, everything is Soon.
+func urgencyOf(r *engine.Remedy) Urgency {
+	switch r.Attention {
+	case engine.AttentionNow:
+		return Urgent
+	case engine.AttentionKnown:
+		return Known
+	}
+	return Soon
+}
+
 // remedy returns the command that helps the client of a version. No other function proposes one that
 // changes access. It has to be right even if it is run twice, by two people, or tomorrow. So where a person
 // has set a limit, it only shows who and why.
 func (c Commands) remedy(name string, version int, r *engine.Remedy) string {
+	if r.Cause == engine.CauseDoubtful || r.Help == engine.Rotate && r.Cause == engine.CauseClosed || r.Help == engine.HandOver && !r.CodeSent.IsZero() {
+		return c.Read("history/" + name)
+	}
 	switch r.Help {
 	case engine.Enable, engine.Prolong:
 		return c.Read("history/" + name)
@@ -35,7 +49,7 @@ func (c Commands) remedy(name string, version int, r *engine.Remedy) string {
 		if r.Incident != "" {
 			return c.Apikeys("incident", "show", r.Incident)
 		}
-		return c.Read("usage/" + name)
+		return c.Read("history/" + name)
 	}
 	return ""
 }
@@ -52,6 +66,14 @@ func (c Commands) Extend(name string, version int, period int64) string {
 
 // gives says what the command of remedy does for the client.
 func gives(r *engine.Remedy) string {
+	switch {
+	case r.Cause == engine.CauseDoubtful:
+		return " The current version was fetched at rotate-self from a network where the key was never used. Ask the customer whether this was them. This shows when, and from where."
+	case r.Help == engine.Rotate && r.Cause == engine.CauseClosed:
+		return " The key was left without a current version. This shows by whom."
+	case r.Help == engine.HandOver && !r.CodeSent.IsZero():
+		return " The claim code of " + console.Date(r.CodeSent) + " is not used yet, and another one would make it useless. This shows who has created it."
+	}
 	switch r.Help {
 	case engine.Extend:
 		return fmt.Sprintf(" This accepts the old one for another %s, so that the client can switch.", console.Span(time.Duration(r.Period)*time.Second))

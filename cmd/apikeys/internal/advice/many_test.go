@@ -62,6 +62,7 @@ func (c *crowd) Read(_ context.Context, path string, query url.Values, out any) 
 			r := engine.Rollover{From: 1, To: 2, Health: k.health, Deadline: k.ends}
 			if !c.old {
 				r.Clients, r.HelpVersion, r.HelpDeadline = clientsOf[k.health], 1, k.ends
+				r.Attention = attentionIn(k.ends.Sub(c.now))
 			}
 			return c.answer(path, r, out)
 		}

@@ -18,6 +18,9 @@ import (
 // recent is how long after a refusal the client may still need help.
 const recent = 24 * time.Hour
 
+// wrongSecret is the text about an API key that has only the id of a key.
+const wrongSecret = "An API key has the id of %s and none of its secrets: it is mistyped, cut off or forged, or its version was lost when a snapshot was restored."
+
 // Explain returns the reasons why a key is refused now, why its client was refused lately although the
 // key is accepted, or why it will be. If a webhook has not delivered the code for a new version, it also
 // says what helps with that. r is the rollover of the key, or nil if none is under way.
@@ -37,9 +40,14 @@ func (a *Advisor) Explain(ctx context.Context, id *engine.Identity, k *engine.Ke
 
 func (a *Advisor) explain(id *engine.Identity, k *engine.KeyDetail, r *engine.Rollover) []Advice {
 	if id.Help != "" && id.Help != engine.NoHelp {
-		return []Advice{a.refused(k, id.Code, id.Refusal())}
+		all := []Advice{a.refused(k, id.Code, id.Refusal())}
+		if r != nil && r.Cause == engine.CauseDoubtful && id.Cause != r.Cause {
+			f, _ := a.Rollover(k.Name, r)
+			all = append(all, f.Advice)
+		}
+		return all
 	}
-	var all []Advice
+	var found []Finding
 	var last time.Time
 	old := 0 // the version with which a client was refused that has changed since
 	for _, code := range codesByTime(id.Refusals) {
@@ -59,23 +67,33 @@ func (a *Advisor) explain(id *engine.Identity, k *engine.KeyDetail, r *engine.Ro
 			}
 			continue
 		}
-		next := a.refused(k, code, one)
-		same := slices.IndexFunc(all, func(said Advice) bool { return said.Command == next.Command })
+		next := Finding{Advice: a.refused(k, code, one), Urgency: urgencyOf(&one.Remedy)}
+		same := slices.IndexFunc(found, func(said Finding) bool { return said.Command == next.Command })
 		if same < 0 {
-			all = append(all, next)
+			found = append(found, next)
 		} else if code == "COMPROMISED" { // the same helps both, but somebody must hear that a leaked key is in use
-			all[same] = next
+			found[same] = next
 		}
 	}
-	if len(all) > 0 {
-		return all
-	}
+	later := Finding{Urgency: urgencyOf(&id.Remedy)}
 	if r != nil {
-		if f, needed := a.Rollover(k.Name, r); needed {
-			return []Advice{f.Advice}
-		}
+		later, _ = a.Rollover(k.Name, r)
 	}
-	return []Advice{{Text: a.accepted(id, last, old)}}
+	if later.Text == "" && id.Cause == engine.CauseDoubtful {
+		later.Advice = Advice{Text: k.Name + " is accepted." + gives(&id.Remedy), Command: a.Commands.remedy(k.Name, 0, &id.Remedy)}
+	}
+	if later.Text != "" && !slices.ContainsFunc(found, func(said Finding) bool { return said.Command == later.Command }) {
+		found = append(found, later)
+	}
+	if len(found) == 0 {
+		return []Advice{{Text: a.accepted(id, last, old)}}
+	}
+	slices.SortStableFunc(found, func(x, y Finding) int { return cmp.Compare(x.Urgency, y.Urgency) })
+	all := make([]Advice, len(found))
+	for i := range found {
+		all[i] = found[i].Advice
+	}
+	return all
 }
 
 // accepted says that a key is accepted, and what is known of refusals in the last day. last is the time
@@ -84,6 +102,8 @@ func (a *Advisor) explain(id *engine.Identity, k *engine.KeyDetail, r *engine.Ro
 func (a *Advisor) accepted(id *engine.Identity, last time.Time, old int) string {
 	text := fmt.Sprintf("%s is accepted with version %d", id.Name, id.Current)
 	switch {
+	case id.Code == "MALFORMED" || id.Code == "NOT_FOUND":
+		return fmt.Sprintf(wrongSecret, id.Name)
 	case id.Code != "VALID" && id.Code != "FORBIDDEN_SOURCE": // only an old engine says this without what helps
 		return fmt.Sprintf("%s is refused with %s. %s", id.Name, id.Code, unknownHelp)
 	case id.Code != "VALID":
@@ -143,7 +163,7 @@ func (a *Advisor) refused(k *engine.KeyDetail, code string, r engine.Refusal) Ad
 	switch {
 	case r.Help == engine.Enable && k.Enabled, r.Help == engine.Allow && slices.Equal(r.By, []string{engine.ByRole}):
 		command = a.Commands.Read("roles/" + k.Role)
-	case r.Help == engine.Rotate && code != "EXPIRED": // a person has left the key without a version
+	case r.Help == engine.Rotate && r.Cause == "" && code != "EXPIRED": // an older engine does not say that a person has left the key without a version
 		return Advice{Text: text + " The key has no current version. This shows its history.", Command: a.Commands.Read("history/" + k.Name)}
 	}
 	return Advice{Text: text + gives(&r.Remedy), Command: command}
@@ -152,11 +172,14 @@ func (a *Advisor) refused(k *engine.KeyDetail, code string, r engine.Refusal) Ad
 // reason says in a sentence why the client of a key is refused.
 func (a *Advisor) reason(k *engine.KeyDetail, code string, r *engine.Refusal) string {
 	who := by(&r.Decision)
-	switch {
-	case code == "COMPROMISED": // the engine has ended the version because of the leak
-	case r.Incident != "":
-		return fmt.Sprintf("Requests still use version %d of %s, which is reported as leaked (incident %s), and are refused with %s%s.", r.Version, k.Name, r.Incident, code, who)
+	if r.Incident != "" && code != "COMPROMISED" { // with that code, the engine has ended the version because of the leak
+		return fmt.Sprintf("%s It or a newer version is reported as leaked (incident %s).", a.cause(k, code, r, who), r.Incident)
 	}
+	return a.cause(k, code, r, who)
+}
+
+// cause says what a code means for a key. who says which person has caused it.
+func (a *Advisor) cause(k *engine.KeyDetail, code string, r *engine.Refusal, who string) string {
 	switch code {
 	case "DISABLED":
 		switch {
@@ -176,7 +199,7 @@ func (a *Advisor) reason(k *engine.KeyDetail, code string, r *engine.Refusal) st
 		return fmt.Sprintf("A client of %s still uses version %d, which was revoked%s.", k.Name, r.Version, who)
 	case "COMPROMISED":
 		if r.Help == engine.Investigate {
-			return fmt.Sprintf("Requests still use version %d of %s, which was ended because it has leaked%s. Its client uses the new one, so a third party may have it.",
+			return fmt.Sprintf("Requests still use version %d of %s, which was ended because it has leaked%s. No client is known to be cut off, so a third party may have it.",
 				r.Version, k.Name, who)
 		}
 		return fmt.Sprintf("Requests still use version %d of %s, which was ended because it has leaked%s: those of a third party, or of the client.", r.Version, k.Name, who)
@@ -192,9 +215,8 @@ func (a *Advisor) reason(k *engine.KeyDetail, code string, r *engine.Refusal) st
 				cmp.Or(strings.Join(r.Scopes, ", "), "a scope that the response to its client names"), limiters(k, r), who)
 		}
 		return fmt.Sprintf("A client of %s still uses version %d, which has fewer scopes since its overlap ended.", k.Name, r.Version)
-	case "NOT_FOUND":
-		return fmt.Sprintf("Requests have an API key with the id of %s and an unknown secret: it is mistyped, truncated or forged, "+
-			"or its version was lost when a snapshot was restored.", k.Name)
+	case "NOT_FOUND", "MALFORMED":
+		return fmt.Sprintf(wrongSecret, k.Name)
 	}
 	return fmt.Sprintf("%s was refused, and the verifier did not report why.", k.Name)
 }

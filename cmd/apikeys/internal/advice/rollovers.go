@@ -56,8 +56,12 @@ func leftClients(ctx context.Context, a *Advisor) ([]Finding, error) {
 		if !needed {
 			continue
 		}
+		if f.Urgency == Known {
+			found = append(found, f)
+			continue
+		}
 		if k, err := a.Engine.Key(ctx, name); err == nil {
-			f.Contact = k.Contact()
+			f.Contact, f.Customer = k.Contact(), k.Metadata[ownName]
 		}
 		if f.By.IsZero() { // it is too late for this one
 			failed++
@@ -77,7 +81,7 @@ func leftClients(ctx context.Context, a *Advisor) ([]Finding, error) {
 func (a *Advisor) Rollover(name string, r *engine.Rollover) (Finding, bool) {
 	old, evidence := fmt.Sprintf("version %d", r.HelpVersion), ""
 	if r.Incident != "" {
-		old += fmt.Sprintf(", which has leaked (incident %s),", r.Incident)
+		old += fmt.Sprintf(", which has leaked or is older than one that has (incident %s),", r.Incident)
 	}
 	if len(r.Evidence) > 0 {
 		evidence = " (" + strings.Join(r.Evidence, "; ") + ")"
@@ -89,14 +93,19 @@ func (a *Advisor) Rollover(name string, r *engine.Rollover) (Finding, bool) {
 			behind = l.Laggards
 		}
 	}
-	f := Finding{Urgency: Urgent, Key: name, Advice: Advice{Command: a.Commands.remedy(name, r.HelpVersion, &r.Remedy)}}
-	switch r.Clients {
+	f := Finding{Urgency: urgencyOf(&r.Remedy), Cause: causeBehind, Key: name, Advice: Advice{Command: a.Commands.remedy(name, r.HelpVersion, &r.Remedy)}}
+	clients := r.Clients
+	if clients != engine.ClientsSafe && clients != "" && r.HelpDeadline.After(a.Now()) && r.Attention != "" {
+		clients = engine.ClientsLate // those of another old version may be worse off, and need nobody
+	}
+	switch clients {
 	case engine.ClientsRefused:
-		f.Text = fmt.Sprintf("A client of %s still uses %s and is refused since %s", name, old, console.Date(r.HelpDeadline))
+		f.Text = fmt.Sprintf("A client of %s was refused with %s after its end at %s", name, old, console.Date(r.HelpDeadline))
+		f.Cause = cmp.Or(r.Cause, f.Cause)
 	case engine.ClientsMissing:
-		f.Text = fmt.Sprintf("A client of %s has used only %s and will be refused at its next request, because that version ended at %s", name, old, console.Date(r.HelpDeadline))
+		f.Text = fmt.Sprintf("A client of %s used %s last and will be refused if it comes back with it, because that version ended at %s", name, old, console.Date(r.HelpDeadline))
 	case engine.ClientsLate:
-		f.Text, f.By = fmt.Sprintf("A client of %s still uses %s and will be refused when that ends", name, old), r.HelpDeadline
+		f.Text, f.By = fmt.Sprintf("A client of %s used %s last and will be refused when that ends", name, old), r.HelpDeadline
 	case "": // the engine is older than this field
 		if !slices.Contains([]string{"failed", "at_risk", "stalled"}, r.Health) {
 			return f, false
@@ -104,10 +113,13 @@ func (a *Advisor) Rollover(name string, r *engine.Rollover) (Finding, bool) {
 		f.Text, f.By, f.Command = fmt.Sprintf("The rollover of %s is %s", name, strings.ReplaceAll(r.Health, "_", " ")), r.NextEnd(a.Now()), a.Commands.Read("keys/"+name)
 		evidence += ". " + strings.TrimSuffix(unknownHelp, ".")
 	default:
-		return f, false
+		if r.Cause != engine.CauseDoubtful {
+			return f, false
+		}
+		f.Text, evidence, behind = name+" may be in the hands of a third party", "", nil
 	}
-	if r.Health == "stalled" && f.By.Sub(a.Now()) >= nextLook {
-		f.Urgency = Soon
+	if r.Cause == engine.CauseDoubtful {
+		f.Cause = r.Cause
 	}
 	f.Text += evidence + "."
 	if from := a.StillFrom(behind); from != "" {
@@ -117,7 +129,7 @@ func (a *Advisor) Rollover(name string, r *engine.Rollover) (Finding, bool) {
 	return f, true
 }
 
-// StillFrom returns a sentence about the networks from which clients still use the old key, or
+// StillFrom returns a sentence about the networks that have used the old key last, or
 // nothing if none is known.
 func (a *Advisor) StillFrom(clients []engine.Laggard) string {
 	const most = 3
@@ -142,9 +154,9 @@ func (a *Advisor) StillFrom(clients []engine.Laggard) string {
 		}
 		return "last at " + console.Date(n.Used)
 	}
-	text := fmt.Sprintf("%s still uses the old key, %s", all[0].Network, last(all[0]))
+	text := fmt.Sprintf("%s used the old key %s", all[0].Network, last(all[0]))
 	for _, n := range all[1:min(len(all), most)] {
-		text += fmt.Sprintf("; so does %s, %s", n.Network, last(n))
+		text += fmt.Sprintf("; %s %s", n.Network, last(n))
 	}
 	if len(all) > most {
 		text += fmt.Sprintf("; and %s", console.Plural(len(all)-most, "other network"))
@@ -177,10 +189,7 @@ func uncollected(ctx context.Context, a *Advisor) ([]Finding, error) {
 				continue
 			}
 			if all++; all <= maxListed {
-				found = append(found, Finding{Urgency: Soon, Key: k.Name, Contact: k.Contact(), Advice: Advice{
-					Text:    fmt.Sprintf("Version %d of %s has not been fetched or used since it was created %s ago.", k.Current, k.Name, a.age(k.Since())),
-					Command: a.Commands.Apikeys("handover", k.Name),
-				}})
+				found = append(found, a.notFetched(ctx, k))
 			}
 		}
 	}
@@ -191,10 +200,25 @@ func uncollected(ctx context.Context, a *Advisor) ([]Finding, error) {
 			console.Subject(len(damaged), "key", "is", "are"), some(damaged))}})
 	}
 	if all > maxListed {
-		found = append(found, Finding{Urgency: Soon, Advice: Advice{
+		found = append(found, Finding{Urgency: Soon, Cause: causeUnfetched, Keys: all - maxListed, Advice: Advice{
 			Text: fmt.Sprintf("%d more new keys were not fetched.", all-maxListed), Command: a.Commands.Apikeys("keys", "-uncollected")}})
 	}
 	return found, nil
+}
+
+// notFetched returns the finding about a key whose current version waits for its client.
+func (a *Advisor) notFetched(ctx context.Context, k *engine.Key) Finding {
+	help := engine.Remedy{Help: engine.HandOver}
+	if id, err := a.Engine.Identify(ctx, "name", k.Name); err == nil { // a token that may not ask still gets the finding
+		help.Cause, help.CodeSent = id.Cause, id.CodeSent
+		if id.LeakIncident != "" {
+			help.Help, help.Incident = engine.Investigate, id.LeakIncident
+		}
+	}
+	return Finding{Urgency: Soon, Cause: causeUnfetched, Key: k.Name, Contact: k.Contact(), Customer: k.Metadata[ownName], Advice: Advice{
+		Text:    fmt.Sprintf("Version %d of %s has not been fetched or used since it was created %s ago.", k.Current, k.Name, a.age(k.Since())) + gives(&help),
+		Command: a.Commands.remedy(k.Name, k.Current, &help),
+	}}
 }
 
 // waits reports whether the current version of a key has waited for its client for too long.

@@ -27,6 +27,19 @@ const (
 	Investigate = "investigate"
 )
 
+// Values of Remedy.Attention. It is empty if the engine is too old to say.
+const (
+	AttentionNow   = "now"
+	AttentionKnown = "known"
+)
+
+// The values of Remedy.Cause for which commands say something of their own.
+const (
+	CauseClosed       = "closed"
+	CauseRoleDisabled = "role_disabled"
+	CauseDoubtful     = "doubtful"
+)
+
 // MaxRefused is the greatest number of keys that Refusals can return.
 const MaxRefused = 1000
 

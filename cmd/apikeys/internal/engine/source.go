@@ -23,7 +23,7 @@ func ShownSources(names []string) []string {
 
 // naming finds the sources in a sentence of the engine: the words before them, and the list
 // itself.
-var naming = regexp.MustCompile(`(left behind at \S+: |not seen on a newer version yet: |said to be on it: |was tried last at \S+ from |\(source )([^;)]+)`)
+var naming = regexp.MustCompile(`(left behind at \S+: |not known to have moved: |not seen on a newer version yet: |said to be on it: |was tried last at \S+ from |\(source )([^;)]+)`)
 
 // ShownText returns a sentence of the engine in which the sources are written as by
 // ShownSource.

@@ -23,7 +23,7 @@ func doctorCommand() *Command {
 		text: `
   Checks incidents, refused clients, rollovers, new keys that were not fetched, roles,
   verifiers and webhooks. It lists items that need attention, the most urgent first,
-  with the command that helps, and then keys that expire within seven days. The exit
+  with the command that helps, and then what is only good to know. The exit
   status is 3 if an item needs attention, or else 2 if your token may not look for urgent
   ones. -format=markdown is for chats.
 
@@ -65,8 +65,8 @@ func doctor(ctx context.Context, s *session) error {
 	if done, err := s.Data(r); err != nil {
 		return err
 	} else if !done {
-		show(r.Findings)
-		printEnding(s.Console, r)
+		show(look.Summarize(r.Findings, maxAlike))
+		printKnown(s.Console, r, look.Summarize(r.Ending, maxAlike))
 		printRest(s.Console, r)
 	}
 	switch {
@@ -100,9 +100,12 @@ func printFindings(c *console.Console, found []advice.Finding) {
 	}
 }
 
-// printEnding prints which keys end in the next days.
-func printEnding(c *console.Console, r *advice.Report) {
-	if len(r.Ending) == 0 {
+// maxAlike is how many findings of one kind are printed one by one, unless they are urgent.
+const maxAlike = 3
+
+// printKnown prints what needs nobody, each kind in one line, and which keys end in the next days.
+func printKnown(c *console.Console, r *advice.Report, ending []advice.Finding) {
+	if len(r.Known)+len(ending) == 0 {
 		return
 	}
 	if len(r.Findings) > 0 {
@@ -112,12 +115,16 @@ func printEnding(c *console.Console, r *advice.Report) {
 	if c.Format == markdown {
 		c.Say("") // otherwise some readers take the list for a part of the line above
 	}
-	printFindings(c, r.Ending)
+	for _, f := range r.Known {
+		f.Text, f.Command = f.Text+" See: "+f.Command, ""
+		printFindings(c, []advice.Finding{f})
+	}
+	printFindings(c, ending)
 }
 
 // printRest prints what is well, and what could not be looked at.
 func printRest(c *console.Console, r *advice.Report) {
-	if len(r.Findings)+len(r.Ending) > 0 {
+	if len(r.Findings)+len(r.Known)+len(r.Ending) > 0 {
 		c.Say("")
 	}
 	if len(r.Well) > 0 {

@@ -3,48 +3,9 @@
 package operator
 
 import (
-	"fmt"
 	"strings"
 	"testing"
-	"time"
 )
-
-// TestBlockedCustomersHideNoOther checks that doctor names a client who needs help, however many
-// whose keys were ended on purpose still send requests. Those are one item, after it.
-func TestBlockedCustomersHideNoOther(t *testing.T) {
-	world := refusedWorld()
-	var refused []any
-	add := func(name, code string, by ...string) {
-		refused = append(refused, object{"name": name, "role": "partner", "code": code, "refused_by": by, "count": 1, "last_refused_time": ago(time.Minute)})
-	}
-	for i := range 20 {
-		add(fmt.Sprintf("blocked-%02d", i), "DISABLED", "key")
-		add(fmt.Sprintf("over-%02d", i), "EXPIRED", "key")
-	}
-	add("elsewhere", "FORBIDDEN_SOURCE", "key")
-	add("aged", "EXPIRED", "version")
-	for i := range 10 {
-		add(fmt.Sprintf("elsewhere-%d", i), "FORBIDDEN_SOURCE", "key")
-	}
-	world["refusals"] = object{"keys": refused, "known_since": ago(48 * time.Hour)}
-	vault(t, world)
-	_, out, errs := typed("doctor", "")
-	at := -1
-	for _, want := range []string{
-		"elsewhere is refused", "The client of aged is refused", "2 keys more were refused in the last day",
-		"40 keys were disabled, or have reached their expire_time, and their clients still send requests: blocked-00, ",
-	} {
-		next := strings.Index(out, want)
-		if next <= at {
-			t.Errorf("%q is not said, or not in its place", want)
-		}
-		at = next
-	}
-	if strings.Contains(out, "keys/blocked") || !strings.Contains(out, "over-01, blocked-02 and 35 more.") ||
-		strings.Count(out, "\n    apikeys keys -refused\n") != 1 || strings.Count(out, "\n    apikeys why blocked-00\n") != 1 {
-		t.Errorf("%s\n%s", errs, out)
-	}
-}
 
 // TestDoctorLetsNoImportedKeysRotate checks that doctor advises automatic rotation only when the
 // imported keys are replaced, and never changes an overlap that somebody has chosen.

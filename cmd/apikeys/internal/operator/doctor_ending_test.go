@@ -48,13 +48,13 @@ func TestDoctorTellsWhichKeysEndSoon(t *testing.T) {
 		t.Errorf("exit %d, %v, %s\n%s", code, err, errs, out)
 	}
 
-	// If there are many, only the first ten are named.
+	// If there are many, they are one item.
 	var many []any
 	for i := range 30 {
 		many = append(many, ending(fmt.Sprintf("trial-%02d", i), 5*day-time.Duration(i)*time.Hour, nil))
 	}
 	world["inventory"] = object{"keys": many}
-	if _, out, _ = typed("doctor", ""); strings.Count(out, "has an end date") != 10 || !strings.Contains(out, "\ntrial-20 has") || !strings.Contains(out, "\n20 keys more will end within 7 days. ") {
+	if _, out, _ = typed("doctor", ""); !strings.HasPrefix(out, "Good to know:\n30 keys will end within 7 days: trial-29, ") || strings.Count(out, "trial-") != 3 {
 		t.Errorf("of many it says\n%s", out)
 	}
 }

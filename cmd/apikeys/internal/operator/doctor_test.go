@@ -16,6 +16,7 @@ func leavingAnswer(health, clients string, left time.Duration, more object) obje
 	r := object{"from": 1, "to": 2, "health": health, "deadline": ago(-left), "clients": clients, "help": "none"}
 	if clients != "safe" {
 		r["help"], r["extend_period"], r["help_version"], r["help_deadline"] = "extend", 86400, 1, ago(-left)
+		r["attention"] = map[bool]string{true: "now", false: "soon"}[left <= day]
 	}
 	maps.Copy(r, more)
 	return r
@@ -33,7 +34,7 @@ func refusedWorld() map[string]any {
 	var refused []any
 	helps := map[string]string{"DISABLED": "enable", "RETIRED": "extend", "FORBIDDEN_SOURCE": "allow", "INSUFFICIENT_SCOPE": "allow"}
 	add := func(name, code string, by []string, more, key object) {
-		r := object{"help": helps[code], "extend_period": 86400, "name": name, "role": "partner", "code": code, "refused_by": by, "count": 2, "last_refused_time": ago(time.Minute), "source": "eu", "custom_metadata": object{"contact": "ops@" + name}}
+		r := object{"attention": "now", "help": helps[code], "extend_period": 86400, "name": name, "role": "partner", "code": code, "refused_by": by, "count": 2, "last_refused_time": ago(time.Minute), "source": "eu", "custom_metadata": object{"contact": "ops@" + name}}
 		for field, value := range more {
 			r[field] = value
 		}
@@ -176,10 +177,10 @@ func TestDoctorReadsNotEachOfManyRollovers(t *testing.T) {
 	world["list rollovers"], world["inventory"] = object{"keys": names, "health": object{"at_risk": 1, "on_track": 2999}}, object{"keys": keys}
 	asked := vault(t, world)
 	code, out, errs := typed("doctor", "")
-	if code != exitNeeds || !strings.Contains(out, "A client of key-0000 still uses version 1 and will be refused") || !strings.Contains(out, "Version 2 of key-0008") {
+	if code != exitNeeds || !strings.Contains(out, "A client of key-0000 used version 1 last and will be refused") || !strings.Contains(out, "Version 2 of key-0008") {
 		t.Errorf("exit %d, %s\n%s", code, errs, out)
 	}
-	if n := asked.Load(); n > 12 {
+	if n := asked.Load(); n > 13 {
 		t.Errorf("it has asked %d times", n)
 	}
 }

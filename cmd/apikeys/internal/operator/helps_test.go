@@ -133,7 +133,9 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 		more   object
 		// shows is a command that must be shown, and never one that must not.
 		shows, never string
-		after        func(o *office, key string, more object)
+		// known is set if doctor only counts the key, because nobody is cut off.
+		known bool
+		after func(o *office, key string, more object)
 	}{
 		"an old version": {refuse: func(o *office) string {
 			old := retired(o)
@@ -158,7 +160,7 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 			o.write("keys/acme", object{"enabled": false, "reason": "unpaid"})
 			o.use(key, nil)
 			return key
-		}, shows: "vault read apikeys/history/acme"},
+		}, known: true, shows: "vault read apikeys/history/acme"},
 		"by its role": {refuse: func(o *office) string {
 			key := o.key(object{"role": "r"})
 			o.write("roles/r", object{"enabled": false})
@@ -170,24 +172,24 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			o.use(key, nil)
 			return key
-		}, shows: "vault read apikeys/history/acme"},
+		}, known: true, shows: "vault read apikeys/history/acme"},
 		"another address": {refuse: func(o *office) string {
 			o.write("roles/r", object{"bound_cidrs": "10.0.0.0/8"})
 			key := o.key(object{"role": "r", "bound_cidrs": "10.1.0.0/16"})
 			o.use(key, object{"source_ip": "192.0.2.7"})
 			return key
-		}, shows: "vault read apikeys/keys/acme"},
+		}, known: true, shows: "vault read apikeys/keys/acme"},
 		"an address that is not known": {refuse: func(o *office) string {
 			key := o.key(object{"role": "r", "bound_cidrs": "10.1.0.0/16"})
 			o.use(key, nil)
 			return key
-		}, shows: "vault read apikeys/keys/acme"},
+		}, known: true, shows: "vault read apikeys/keys/acme"},
 		"scopes": {refuse: func(o *office) string {
 			o.write("roles/r", object{"scopes": "a:*"})
 			key := o.key(object{"role": "r", "scopes": "a:read"})
 			o.use(key, object{"scopes": "a:write"})
 			return key
-		}, shows: "vault read apikeys/keys/acme"},
+		}, known: true, shows: "vault read apikeys/keys/acme"},
 		"scopes, and its version has ended": {refuse: func(o *office) string {
 			o.write("roles/r", object{"scopes": "a:*"})
 			key := o.key(object{"role": "r", "scopes": "a:read"})
@@ -195,13 +197,13 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 			o.write("rotate/acme", nil)
 			o.write("retire/acme", object{"version": 1, "force": true})
 			return key
-		}, shows: "vault read apikeys/keys/acme", never: "extend/"},
+		}, known: true, shows: "vault read apikeys/keys/acme", never: "extend/"},
 		"revoked": {refuse: func(o *office) string {
 			key := o.key(object{"role": "r"})
 			o.write("revoke/acme", object{"all": true, "force": true})
 			o.use(key, nil)
 			return key
-		}, shows: "vault read apikeys/history/acme", never: "rotate/"},
+		}, known: true, shows: "vault read apikeys/history/acme", never: "rotate/"},
 		"ended by a person": {refuse: func(o *office) string {
 			old := o.key(object{"role": "r"})
 			o.use(old, nil)
@@ -234,7 +236,7 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 			time.Sleep(200 * time.Millisecond) // until the history has the first use
 			o.use(key, nil)
 			return key
-		}, shows: "apikeys incident show log", never: "handover"},
+		}, known: true, shows: "apikeys incident show log", never: "handover"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := newOffice(t)
@@ -245,7 +247,11 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 				_, out, errs := typed(line, "")
 				commands := shown(out)
 				want := tc.shows
-				if shows := slices.ContainsFunc(commands, func(c string) bool { return strings.HasPrefix(c, want) }); !shows && !strings.HasPrefix(line, "watch") {
+				if tc.known && line == "doctor" {
+					if len(commands) > 0 || !strings.HasPrefix(out, "Good to know:\n1 key ") {
+						t.Errorf("doctor says:\n%s%s", out, errs)
+					}
+				} else if shows := slices.ContainsFunc(commands, func(c string) bool { return strings.HasPrefix(c, want) }); !shows && !strings.HasPrefix(line, "watch") {
 					t.Errorf("%s does not show %s:\n%s%s", line, want, out, errs)
 				}
 				if tc.never != "" && strings.Contains(out, tc.never) {
@@ -282,7 +288,7 @@ func TestDoctorKnowsWhatPeopleHaveDecided(t *testing.T) {
 		return shown(out)
 	}
 	o.write("roles/r", object{"enabled": false, "reason": "moved to another API"})
-	doctor(": moved to another API).\n    vault read apikeys/roles/r\n", "enabled=true")
+	doctor(": moved to another API). See: vault read apikeys/roles/r\n", "enabled=true")
 	o.write("incidents/one", object{"mode": "decide", "tokens": leaked})
 	o.write("incidents/two", object{"mode": "end", "tokens": leaked})
 	commands := doctor("Incident one waits for a decision, but its keys were ended by incident two. This closes it.", "waiting for a decision")

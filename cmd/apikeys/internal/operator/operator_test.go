@@ -240,7 +240,7 @@ func TestDoctorPutsTheWorstFirst(t *testing.T) {
 	})
 	code, out, errs := typed("doctor", "")
 	at := -1
-	for _, want := range []string{"waiting for a decision", "still uses version 1 and will be refused when that ends (nobody has moved)", "Version 2 of gamma", "never rotate automatically", "Well: no client is refused (known since ", "Not checked: verifiers"} {
+	for _, want := range []string{"waiting for a decision", "used version 1 last and will be refused when that ends (nobody has moved)", "Version 2 of gamma", "never rotate automatically", "Well: no client of an existing key was refused in the last 24 hours for a reason that still holds (known since ", "Not checked: verifiers"} {
 		next := strings.Index(out, want)
 		if next <= at {
 			t.Errorf("%q is not said, or not in its place", want)

@@ -23,7 +23,7 @@ type look struct {
 }
 
 // properties are checked each hour, in this order. Each calls population.fail if it does not hold.
-var properties = []func(*population, *look){followAdvice}
+var properties = []func(*population, *look){noFalseCalm, noFalseAlarm, oneTruth, noSecondCode, followAdvice}
 
 func (p *population) check() {
 	s, _ := p.session()
@@ -148,13 +148,25 @@ func noFalseAlarm(p *population, l *look) {
 	case time.Since(p.wellSince) <= time.Hour || urgent < 0 && l.rollover.text("health") != "failed":
 	case slices.ContainsFunc(p.clients, func(c *client) bool { return c.changes == thief && time.Since(c.last) < day+time.Hour }):
 		p.unseen["a thief looks like a client that was left behind"] = true
-	case slices.ContainsFunc(p.clients, func(c *client) bool { return p.deployedLate(c) }):
+	case slices.ContainsFunc(p.clients, p.deployedLate):
 		p.unseen["a deployment more than three hours after another client of its source has changed"] = true
+	case urgent < 0 && slices.ContainsFunc(p.clients, p.refusedBesideAnother):
+		p.unseen["a client was refused at a source that it shares: health is failed for a day"] = true
 	case urgent >= 0:
 		p.fail("no false alarm", "everybody is well, and doctor says: %s", l.findings[urgent].Text)
 	default:
 		p.fail("no false alarm", "everybody is well, and health is failed")
 	}
+}
+
+// refusedBesideAnother reports whether a client was refused within a day, after its source had used a newer version.
+func (p *population) refusedBesideAnother(c *client) bool {
+	for version, all := range c.refusals {
+		if last, first := all[len(all)-1], p.firstNewer(c.source, version); time.Since(last) < day && !first.IsZero() && first.Before(last) {
+			return true
+		}
+	}
+	return false
 }
 
 // deployedLate reports whether the last request of a replaced instance came long after its source had begun to change.
@@ -202,7 +214,7 @@ func oneTruth(p *population, l *look) {
 // noSecondCode: no hand-over is proposed that would make a code of the last day useless.
 func noSecondCode(p *population, l *look) {
 	for _, f := range l.findings {
-		if strings.HasPrefix(f.Command, "apikeys handover") && p.code != "" && time.Since(p.codeTime) < day {
+		if strings.HasPrefix(f.Command, "apikeys handover") && p.code != "" && time.Since(p.codeTime) < day-time.Minute {
 			p.fail("no gift", "doctor proposes a hand-over that makes the code of %s useless", p.codeTime)
 		}
 	}

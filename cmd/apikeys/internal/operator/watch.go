@@ -24,12 +24,9 @@ const (
 	redrawEvery = 500 * time.Millisecond
 	// lookTime bounds one look: a Vault that takes longer counts as away.
 	lookTime = 20 * time.Second
-	// maxOnce is the greatest number of rollovers that -once draws. Up to this number they
-	// are read one by one.
-	maxOnce = manyRollovers
-	// readWorst is how many rollovers each look reads completely if the output is not a
-	// terminal with a size.
-	readWorst = 20
+	// restFactor is the least pause after a look, as a multiple of the time that it took: with 100,000
+	// keys it is work for Vault.
+	restFactor = 10
 )
 
 func watchCommand() *Command {
@@ -83,7 +80,7 @@ type watch struct {
 }
 
 func (w *watch) showOnce(ctx context.Context) error {
-	if err := w.begin(w.board.lookAtWorst(ctx, maxOnce)); err != nil {
+	if err := w.begin(w.board.look(ctx, manyRollovers)); err != nil {
 		return err
 	}
 	if w.Format != console.Table {
@@ -108,49 +105,56 @@ func (w *watch) begin(err error) error {
 // run reads the rollovers again and again and shows them, until ctx ends or none is left to
 // watch.
 func (w *watch) run(ctx context.Context) error {
-	w.room = readWorst
+	w.room = manyRollovers
 	if w.Format == console.Table {
 		w.screen = w.Screen()
 	}
 	if w.screen != nil {
-		w.room = 1 // the first frame finds out how many have room
+		_, height := w.screen.Size()
+		w.room = max(1, height/4) // the first frame finds out how many have room
 		defer w.leave()
 	}
 	first := w.Progress("%d keys looked at ...")
 	defer first.End()
-	looked := make(chan error, 1)
-	next := time.After(0)
-	redraw := time.NewTicker(redrawEvery)
-	defer redraw.Stop()
 	for {
-		select {
-		case <-ctx.Done():
+		began := w.Now()
+		err := w.look(ctx)
+		if first.End(); ctx.Err() != nil {
 			return w.interrupted()
-		case <-next:
-			room := w.room
-			go func() {
-				within, cancel := context.WithTimeout(ctx, lookTime)
-				defer cancel()
-				looked <- w.board.look(within, room)
-			}()
-		case err := <-looked:
-			first.End()
-			if ctx.Err() != nil {
-				return w.interrupted()
-			}
-			if err := w.heard(err); err != nil {
-				return err
-			}
-			next = time.After(w.every)
-		case <-redraw.C:
 		}
-		if !w.HasReader() {
-			return nil
-		}
-		if err := w.show(); err != nil {
+		if err := w.heard(err); err != nil {
 			return err
 		}
+		pause := w.every
+		if err == nil {
+			pause = max(pause, restFactor*w.Now().Sub(began))
+		}
+		for next, waits := time.After(pause), true; waits; {
+			if !w.HasReader() {
+				return nil
+			}
+			if err := w.show(); err != nil {
+				return err
+			}
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-next:
+				waits = false
+			case <-time.After(redrawEvery):
+			}
+		}
 	}
+}
+
+// look reads the rollovers once. The first look may take as long as it needs.
+func (w *watch) look(ctx context.Context) error {
+	if w.begun {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, lookTime)
+		defer cancel()
+	}
+	return w.board.look(ctx, w.room)
 }
 
 // errUnanswered ends a command that was interrupted before the first answer of Vault.
@@ -173,7 +177,7 @@ func (w *watch) heard(err error) error {
 			return err
 		}
 		w.begun = true
-		if w.screen == nil && w.board.count() == 0 {
+		if w.screen == nil && len(w.board.list.Names) == 0 {
 			w.Note("No rollover is under way. Waiting for one.")
 		}
 		return nil

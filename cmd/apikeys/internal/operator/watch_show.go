@@ -5,6 +5,7 @@ package operator
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -23,26 +24,20 @@ const maxLeft = 8
 // also returns how many of them had room.
 func (w *watch) frame(width, height int) (lines []string, shown int) {
 	b, now := w.board, w.Now()
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	lines = console.Wrap(w.heading(), width)
 	if !w.away.IsZero() {
 		lines = append(lines, console.Wrap(w.paint(text.FgRed, fmt.Sprintf("Vault has not answered for %s: %s. Trying again.",
 			picture.Span(now.Sub(w.away)), console.Plain(engine.Reason(w.trouble)))), width)...)
 	}
 	for _, name := range b.names {
-		r := b.known[name]
-		if r == nil {
-			continue // it was not read yet
-		}
-		block := append([]string{""}, w.block(r, width, now)...)
+		block := append([]string{""}, w.block(b.known[name], width, now)...)
 		if height > 0 && shown > 0 && len(lines)+len(block) >= height {
 			break
 		}
 		lines = append(lines, block...)
 		shown++
 	}
-	if rest := len(b.names) - shown; rest > 0 && shown > 0 {
+	if rest := len(b.list.Names) - shown; rest > 0 && shown > 0 {
 		more := fmt.Sprintf("... and %d more.", rest)
 		if height > 0 {
 			lines = lines[:min(len(lines), height-1)]
@@ -58,21 +53,15 @@ func (w *watch) frame(width, height int) (lines []string, shown int) {
 // heading returns a line with the number of rollovers, and how many need somebody.
 func (w *watch) heading() string {
 	b := w.board
-	if len(b.names) == 0 {
-		return "No rollover is under way."
-	}
-	count := map[string]int{}
-	under := 0
-	for _, name := range b.names {
-		health := b.info[name].Health
-		if r := b.known[name]; r != nil {
-			if r.state == nil {
-				continue
-			}
-			health = healthNow(r.state)
+	count, under := map[string]int{}, len(b.list.Names)
+	maps.Copy(count, b.list.Health)
+	for _, name := range b.names { // what was read is newer than the list
+		count[b.list.Info[name].Health]--
+		if r := b.known[name].state; r != nil {
+			count[r.Health]++
+		} else {
+			under--
 		}
-		under++
-		count[health]++
 	}
 	if under == 0 {
 		return "No rollover is under way."
@@ -83,19 +72,10 @@ func (w *watch) heading() string {
 			parts = append(parts, fmt.Sprintf("%d %s", count[health], words(health)))
 		}
 	}
-	if !b.sorted && len(b.names) > manyRollovers {
+	if !b.list.Sorted && len(b.names) < len(b.list.Names) {
 		parts = append(parts, "most of them not looked at, because the plugin on the server is older than this command")
 	}
 	return strings.Join(parts, ", ") + "."
-}
-
-// healthNow returns the health of a rollover. A failed one is on track again once all clients that were
-// refused have changed.
-func healthNow(r *engine.Rollover) string {
-	if r.Health == "failed" && r.Clients == engine.ClientsSafe {
-		return "on_track"
-	}
-	return r.Health
 }
 
 // words returns a health as people write it.
@@ -119,9 +99,9 @@ func (w *watch) block(r *rollover, width int, now time.Time) []string {
 		return append(lines, r.draw(width, now)...)
 	}
 	colors := map[string]text.Color{"failed": text.FgRed, "at_risk": text.FgRed, "stalled": text.FgYellow}
-	color := cmp.Or(colors[healthNow(r.state)], text.FgGreen)
+	color := cmp.Or(colors[r.state.Health], text.FgGreen)
 	change := r.change(now)
-	lines := console.Wrap(fmt.Sprintf("%s: %s, %s.", name, w.paint(color, words(healthNow(r.state))), change.progress(now)), width)
+	lines := console.Wrap(fmt.Sprintf("%s: %s, %s.", name, w.paint(color, words(r.state.Health)), change.progress(now)), width)
 	lines = append(lines, r.draw(width, now)...)
 	for _, l := range r.state.Versions {
 		if left := namesLeft(l.Laggards, now); left != "" {

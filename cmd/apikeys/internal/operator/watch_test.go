@@ -72,7 +72,7 @@ beta: at risk, 17 % moved to version 2, version 1 ends in 2h, at 2026-01-05
 v1  retiring    ###=======================|--------       1204, last 3s ago
 v2  active         #######################|                  7, last 60s ago
 Still on version 1: eu-west (3s ago), instance eu-west/pod-7.
-A client of beta still uses version 1 and will be refused when that ends (1 of 2
+A client of beta used version 1 last and will be refused when that ends (1 of 2
 sources has moved). This accepts the old one for another 26h, so that the client
 can switch.
     vault write apikeys/extend/beta version=1 overlap_period=26h
@@ -89,15 +89,15 @@ func TestWatchSaysThatASourceHasNoName(t *testing.T) {
 	answers := rollovers()
 	left := []any{object{"source": "default"}, object{"instance": "default"}}
 	answers["rollovers/beta"] = object{"from": 1, "to": 2, "health": "at_risk", "laggards": left, "versions": []any{object{"from": 1, "health": "at_risk", "laggards": left}},
-		"evidence": []string{"at the present rate left behind at 2026-01-05T14:00:00Z: default"}}
+		"evidence": []string{"not known to have moved: default"}}
 	answers["identify"] = object{"name": "beta", "code": "VALID", "help": "none"}
 	vault(t, answers)
 	for line, says := range map[string][]string{
-		"why beta":                      {"left behind at 2026-01-05T14:00:00Z: unnamed source)."},
-		"watch beta -once":              {"Still on version 1: unnamed source, unnamed instance.", "left behind at 2026-01-05T14:00:00Z: unnamed source)."},
+		"why beta":                      {"not known to have moved: unnamed source)."},
+		"watch beta -once":              {"Still on version 1: unnamed source, unnamed instance.", "not known to have moved: unnamed source)."},
 		"watch beta -once -format=json": {`"left":["default","instance default"]`},
-		"doctor":                        {"left behind at 2026-01-05T14:00:00Z: unnamed source)."},
-		"doctor -format=json":           {"left behind at 2026-01-05T14:00:00Z: default)."},
+		"doctor":                        {"not known to have moved: unnamed source)."},
+		"doctor -format=json":           {"not known to have moved: default)."},
 	} {
 		_, out, errs := typed(line, "")
 		for _, want := range says {
@@ -136,7 +136,7 @@ func TestWatchNamesTheNetworksOfAllOldVersions(t *testing.T) {
 		t.Error(got)
 	}
 	acme["deadline"] = before(-time.Hour)
-	if got := says(); !strings.Contains(got, "192.0.2.0/24 still uses the old key, last at 11:00; so does 203.0.113.0/24, last at 10:00.") {
+	if got := says(); !strings.Contains(got, "192.0.2.0/24 used the old key last at 11:00; 203.0.113.0/24 last at 10:00.") {
 		t.Error(got)
 	}
 }
@@ -197,7 +197,6 @@ func TestALineTellsEachChangeOnce(t *testing.T) {
 	delete(answers, "rollovers/acme")
 	delete(answers, "rollovers/beta")
 	delete(answers, "keys/beta")
-	w.board.listed = time.Time{}
 	says("2026-01-05 12:00:00 acme: no rollover under way", "2026-01-05 12:00:00 beta: deleted")
 	says("")
 }
@@ -280,7 +279,6 @@ func TestAVaultThatGoesAwayIsWaitedFor(t *testing.T) {
 		t.Fatal(err)
 	}
 	answers["list rollovers"] = http.StatusServiceUnavailable
-	w.board.listed = time.Time{}
 	if err := w.heard(w.board.look(t.Context(), 5)); err != nil {
 		t.Fatal(err)
 	}
@@ -320,17 +318,5 @@ func TestTheBarOfAVersionThatWasBroughtBack(t *testing.T) {
 	}
 	if got := remember(known, known, at(7)); !slices.Equal(got, known) {
 		t.Errorf("nothing new: %v", got)
-	}
-}
-
-// TestWatchCountsNoFailureOnceAllHaveChanged has a client that was refused and has changed since.
-func TestWatchCountsNoFailureOnceAllHaveChanged(t *testing.T) {
-	for clients, want := range map[string]bool{"refused": true, "safe": false} {
-		world := rollovers()
-		world["rollovers/acme"] = object{"from": 1, "to": 2, "health": "failed", "clients": clients, "help": "none", "laggards": []any{}}
-		vault(t, world)
-		if _, out, errs := typed("watch -once", ""); strings.Contains(out, "failed") != want || !strings.Contains(out, "2 rollovers") {
-			t.Errorf("clients are %s:\n%s%s", clients, out, errs)
-		}
 	}
 }

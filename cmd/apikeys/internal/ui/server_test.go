@@ -342,7 +342,7 @@ func TestALongLookSaysHowFarItIs(t *testing.T) {
 		t.Fatalf("it says %v", before)
 	}
 	// While the keys are read, the page already shows what is urgent, and nothing else.
-	if first := before[keys].HTML; !strings.Contains(first, "attention now</h1>") || !strings.Contains(first, "globex still uses version 1 and will be refused") || strings.Contains(first, "seven days") {
+	if first := before[keys].HTML; !strings.Contains(first, "attention now</h1>") || !strings.Contains(first, "globex used version 1 last and will be refused") || strings.Contains(first, "seven days") {
 		t.Errorf("with the keys it shows\n%s", first)
 	}
 }

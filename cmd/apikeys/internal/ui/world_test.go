@@ -147,7 +147,7 @@ func (w *world) company() map[string]any {
 	answers["rollovers/acme"] = object{"from": 1, "to": 2, "health": "on_track", "clients": "safe", "help": "none", "traffic_moved": 0.81, "deadline": w.in(94 * time.Hour),
 		"evidence": []string{"81 % of the traffic of the last half hour was on version 2"},
 		"laggards": []object{{"source": "settlement-batch", "recent": 12, "last_used_time": w.in(-4 * time.Minute)}}}
-	answers["rollovers/globex"] = object{"from": 1, "to": 2, "health": "at_risk", "clients": "late", "help": "extend", "extend_period": 57 * 3600,
+	answers["rollovers/globex"] = object{"from": 1, "to": 2, "health": "at_risk", "clients": "late", "attention": "now", "help": "extend", "extend_period": 57 * 3600,
 		"help_version": 1, "help_deadline": w.in(33 * time.Hour), "traffic_moved": 0.4, "deadline": w.in(33 * time.Hour),
 		"evidence": []string{"eu-west has not used version 2 yet"},
 		"laggards": []object{{"source": "eu-west", "recent": 300, "last_used_time": w.in(-time.Minute)}}}
