@@ -96,7 +96,7 @@ func (b *Backend) namesOf(ctx context.Context, c *call, roleName string) ([]stri
 			return nil, err
 		}
 		for _, id := range part.IDs {
-			k, err := c.store.Key(ctx, id)
+			k, err := c.store.Summary(ctx, id)
 			if err != nil {
 				return nil, err
 			}

@@ -106,6 +106,6 @@ func deletion(e *engine.Ended) string {
 	if e.Reason != "" {
 		text += " (" + e.Reason + ")"
 	}
-	return text + ", and is refused as unknown. If that was a mistake, create it again with the customer's API key as import_key, " +
+	return text + ", and is refused as unknown. If that was a mistake, and the key has not leaked, create it again with the customer's API key as import_key, " +
 		"and with its former scopes, addresses and metadata."
 }
