@@ -157,7 +157,7 @@ optional:
 	@command -v systemd-analyze >/dev/null || echo 'SKIP the units of deploy/systemd: there is no systemd-analyze' >&2
 
 # The test of downgrades compiles these commits. A shallow clone does not have them.
-RELEASED := 6949356b05b765e973c8c1bdf7099a313e278289 433cc90137779f34ee321d6a185ff9cdae9b8cb5
+RELEASED := 6949356b05b765e973c8c1bdf7099a313e278289 433cc90137779f34ee321d6a185ff9cdae9b8cb5 414e115a374b4d4b9a3d52c53afaf2e9e055dda3
 .PHONY: released
 released:
 	@for commit in $(RELEASED); do \

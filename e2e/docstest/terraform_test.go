@@ -62,8 +62,6 @@ func TestDocsAgentExamplesAreOnThePage(t *testing.T) {
 type endpoint struct {
 	path string
 	data map[string]any
-	// stays is disable_delete: destroying the resource deletes nothing.
-	stays bool
 }
 
 var (
@@ -73,20 +71,27 @@ var (
 	hclName       = regexp.MustCompile(`(?m)^(\s*)(\w+)\s*= `)
 )
 
+// oneCustomer returns the example with the values of its customer in place of for_each.
+func oneCustomer(t *testing.T) string {
+	t.Helper()
+	return strings.NewReplacer("${each.key}", "terraform-acme", "each.value.enabled", "true", "each.value.number", `"4711"`, `customer["terraform-acme"]`, "acme").
+		Replace(harness.ReadFile(t, harness.Checkout(t), terraformExample))
+}
+
 // endpoints reads the example. It understands only the HCL that is used there, objects
 // with one attribute on a line, and turns them into JSON as jsonencode does.
 func endpoints(t *testing.T) []endpoint {
 	t.Helper()
 	var found []endpoint
-	for _, m := range endpointBlock.FindAllStringSubmatch(harness.ReadFile(t, harness.Checkout(t), terraformExample), -1) {
+	for _, m := range endpointBlock.FindAllStringSubmatch(oneCustomer(t), -1) {
 		path, object := endpointPath.FindStringSubmatch(m[1]), endpointData.FindStringSubmatch(m[1]+"\n")
-		if path == nil || object == nil || !strings.Contains(m[1], "ignore_absent_fields = true") {
+		if path == nil || object == nil || !strings.Contains(m[1], "ignore_absent_fields = true\n  disable_delete       = true") {
 			t.Fatalf("not an endpoint as the page describes it:\n%s", m[1])
 		}
 		text := hclName.ReplaceAllString(object[1], `$1"$2": `)
 		// A comma between the lines, but not after an opening brace or before a closing one.
 		text = regexp.MustCompile(`([^{\s])\n(\s*[^}\s])`).ReplaceAllString(text, "$1,\n$2") + "}"
-		e := endpoint{path: path[1], stays: strings.Contains(m[1], "disable_delete       = true")}
+		e := endpoint{path: path[1]}
 		decoder := json.NewDecoder(strings.NewReader(text))
 		if err := decoder.Decode(&e.data); err != nil {
 			t.Fatalf("%s: %v\n%s", e.path, err, text)
@@ -100,8 +105,7 @@ func endpoints(t *testing.T) []endpoint {
 }
 
 // TestDocsTerraformExampleDoesNotDrift does with the example what the provider
-// does: PUT to create and to update, GET, compare each field that was written,
-// DELETE, also of what is gone.
+// does: PUT to create and to update, GET, compare each field that was written.
 func TestDocsTerraformExampleDoesNotDrift(t *testing.T) {
 	t.Parallel()
 	srv := harness.StartDev(t, harness.Options{})
@@ -160,14 +164,6 @@ func TestDocsTerraformExampleDoesNotDrift(t *testing.T) {
 	if _, err := srv.Client.Logical().WriteWithContext(t.Context(), "apikeys/"+key.path, key.data); err == nil || !strings.Contains(err.Error(), "rotate/") {
 		t.Errorf("applying it answers %v", err)
 	}
-	for i := len(all) - 1; i >= 0; i-- {
-		for range 2 {
-			_, err := srv.Client.Logical().DeleteWithContext(t.Context(), "apikeys/"+all[i].path)
-			if (err != nil) != all[i].stays {
-				t.Errorf("delete %s: %v; the example has disable_delete = %v", all[i].path, err, all[i].stays)
-			}
-		}
-	}
 }
 
 // passedOn checks that current_version changes with each rotation, because the example
@@ -217,7 +213,7 @@ func evaluated(t *testing.T, srv *harness.Server, key, wantSecret, wantVersion s
 		t.Log("SKIP terraform console: there is no terraform")
 		return
 	}
-	example := harness.ReadFile(t, harness.Checkout(t), terraformExample)
+	example := oneCustomer(t)
 	// read returns the attribute data of vault_generic_secret: texts, and other values as JSON.
 	read := func(path string) map[string]any {
 		answer, err := srv.Client.Logical().ReadWithContext(t.Context(), path)

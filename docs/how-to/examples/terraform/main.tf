@@ -16,6 +16,21 @@ resource "vault_mount" "apikeys" {
   type           = "vault-plugin-secrets-apikeys"
   plugin_version = "v0.2.0"
   description    = "API keys of our partners"
+
+  lifecycle {
+    prevent_destroy = true
+  }
+}
+
+variable "mount_exists" {
+  description = "Adopt an engine that was enabled without Terraform."
+  default     = false
+}
+
+import {
+  for_each = var.mount_exists ? ["apikeys"] : []
+  to       = vault_mount.apikeys
+  id       = each.value
 }
 
 resource "vault_generic_endpoint" "config" {
@@ -31,6 +46,7 @@ resource "vault_generic_endpoint" "config" {
 resource "vault_generic_endpoint" "partner" {
   path                 = "${vault_mount.apikeys.path}/roles/terraform-demo"
   ignore_absent_fields = true
+  disable_delete       = true
 
   data_json = jsonencode({
     enabled         = true
@@ -48,21 +64,43 @@ resource "vault_generic_endpoint" "partner" {
   })
 }
 
-resource "vault_generic_endpoint" "acme" {
-  path                 = "${vault_mount.apikeys.path}/keys/terraform-acme"
+locals {
+  customers = {
+    terraform-acme = { number = "4711", enabled = true }
+  }
+}
+
+resource "vault_generic_endpoint" "customer" {
+  for_each = local.customers
+
+  path                 = "${vault_mount.apikeys.path}/keys/${each.key}"
   ignore_absent_fields = true
+  disable_delete       = true
   depends_on           = [vault_generic_endpoint.partner]
 
   data_json = jsonencode({
     role        = "terraform-demo"
     scopes      = ["orders:read"]
-    enabled     = true
+    enabled     = each.value.enabled
     ended       = false
     expire_time = "2099-12-31T00:00:00Z"
     custom_metadata = {
-      customer = "4711"
+      customer = each.value.number
     }
   })
+}
+
+moved {
+  from = vault_generic_endpoint.acme
+  to   = vault_generic_endpoint.customer["terraform-acme"]
+}
+
+removed {
+  from = vault_generic_endpoint.former_customer
+
+  lifecycle {
+    destroy = false
+  }
 }
 
 resource "vault_policy" "acme" {
@@ -75,7 +113,7 @@ resource "vault_policy" "acme" {
 }
 
 data "vault_generic_secret" "acme" {
-  path = vault_generic_endpoint.acme.id
+  path = vault_generic_endpoint.customer["terraform-acme"].id
 }
 
 ephemeral "vault_generic_secret" "acme" {
@@ -83,7 +121,7 @@ ephemeral "vault_generic_secret" "acme" {
   path = join("/", [
     vault_mount.apikeys.path,
     contains(keys(data.vault_generic_secret.acme.data), "current_version") ? "static-creds" : "keys",
-    basename(vault_generic_endpoint.acme.id),
+    basename(vault_generic_endpoint.customer["terraform-acme"].id),
   ])
 }
 
