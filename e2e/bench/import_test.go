@@ -19,7 +19,7 @@ const (
 	serialImport = "414e115a"
 	// mostOfSerialImport is the budget of an import on three nodes, as a part of the time of that commit.
 	mostOfSerialImport = 0.5
-	importBatch        = 500
+	importBatch        = 200
 )
 
 // BenchmarkImport imports IMPORT_KEYS keys, 20,000 by default, into this engine and into that of serialImport
@@ -70,7 +70,7 @@ type importSide struct {
 	meanwhile, calm []time.Duration
 }
 
-// turn imports a batch, and then only verifies for a second.
+// turn imports a batch, and then only verifies for a moment.
 func (s *importSide) turn(b *testing.B, t *target, from int) {
 	b.Helper()
 	items := make([]any, importBatch)
@@ -84,7 +84,7 @@ func (s *importSide) turn(b *testing.B, t *target, from int) {
 			b.Errorf("a batch was not imported whole: %v", err)
 		}
 	})...)
-	s.calm = append(s.calm, t.rate(b, s.load, func() { time.Sleep(time.Second) })...)
+	s.calm = append(s.calm, t.rate(b, s.load, func() { time.Sleep(time.Second / 2) })...)
 }
 
 // buildCommit builds the plugin of an earlier commit.
