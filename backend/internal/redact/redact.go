@@ -19,8 +19,8 @@ const (
 )
 
 var (
-	// words matches names such as payments-production and rollover.finished.
-	words = regexp.MustCompile(`^[a-z*]{1,15}([-_.@+][a-z*]{1,15})+$`)
+	// words matches names such as payments-eu-west-1 and rollover.finished.
+	words = regexp.MustCompile(`^[a-z*]{1,15}([-_.@+]([a-z*]{1,15}|\d{1,2}))+$`)
 	// keyEnd matches an API key without its prefix, and captures its secret.
 	keyEnd = regexp.MustCompile(`_[0-9A-Za-z]{12}_([0-9A-Za-z]{28,})`)
 	// others matches claim codes and the secrets of webhooks, and captures their public beginning.

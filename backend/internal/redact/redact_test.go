@@ -13,7 +13,7 @@ import (
 func TestOnlyWhatIsNoKeyIsQuoted(t *testing.T) {
 	t.Parallel()
 	for value, want := range map[string]bool{
-		"partner": true, "eu-1": true, "payments-production": true, "rollover.finished": true, "jane.doe@example.com": true,
+		"partner": true, "eu-1": true, "payments-eu-west-1": true, "rollover.finished": true, "jane.doe@example.com": true,
 		"0123456789abcdef": false, "abcdefghijklmnop": false, "legacy-key-2019-0001": false, "sk_live_aBcDeFgHiJkL": false,
 		"words-of-a-passphrase-that-is-long": false,
 	} {
