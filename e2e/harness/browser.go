@@ -135,6 +135,12 @@ func (b *Browser) Resize(s Screen) {
 	}})
 }
 
+// InZone gives the browser a time zone, such as Asia/Tokyo.
+func (b *Browser) InZone(name string) {
+	b.t.Helper()
+	b.develop("Emulation.setTimezoneOverride", map[string]any{"timezoneId": name})
+}
+
 // develop runs a command of Chromium's DevTools protocol.
 func (b *Browser) develop(command string, params map[string]any) {
 	b.t.Helper()

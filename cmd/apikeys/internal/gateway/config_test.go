@@ -109,7 +109,7 @@ func TestDefaults(t *testing.T) {
 	}
 }
 
-// TestThePageOfTheLinkNamesTheClient checks that client_url reaches the page.
+// TestThePageOfTheLinkNamesTheClient checks that the settings reach the page.
 func TestThePageOfTheLinkNamesTheClient(t *testing.T) {
 	t.Parallel()
 	g := newTestGateway(t, testConfig+`
@@ -117,12 +117,21 @@ listener "handover" {
   address    = "127.0.0.1:9184"
   public_url = "https://keys.example.com/"
   client_url = "https://example.com/client.whl"
+
+  example_url      = "https://api.example.com/v1/status"
+  provider_name    = "Müller & <Söhne>"
+  provider_contact = "api@example.com"
 }`)
 	listeners := g.static.Listeners
 	answer := httptest.NewRecorder()
 	g.httpServer(listeners[len(listeners)-1], nil).Handler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/", nil))
-	if !strings.Contains(answer.Body.String(), "https://example.com/client.whl") {
-		t.Errorf("the page is %s", answer.Body)
+	for _, want := range []string{
+		"https://example.com/client.whl", "Your API key for Müller &amp; &lt;Söhne&gt;", `href="mailto:api@example.com"`,
+		`data-url="https://api.example.com/v1/status" data-header="Authorization" data-scheme="Bearer"`,
+	} {
+		if !strings.Contains(answer.Body.String(), want) {
+			t.Errorf("the page lacks %s: %s", want, answer.Body)
+		}
 	}
 }
 
@@ -163,6 +172,7 @@ func TestFaultsAreNamed(t *testing.T) {
 		"listener \"leaks\" {\naddress = \":1\"\n}":                                                                     `listener "leaks": public_keys_file is required`,
 		"listener \"http\" {\naddress = \":1\"\npublic_keys_file = \"x\"\n}":                                            `public_keys_file is for a listener of type leaks`,
 		"listener \"http\" {\naddress = \":1\"\nclient_url = \"https://x\"\n}":                                          `client_url is for a listener of type handover`,
+		"listener \"handover\" {\naddress = \":1\"\nexample_url = \"http://api.example.com/\"\n}":                       `example_url must begin with https://`,
 		"listener \"handover\" {\naddress = \":1\"\nclient_url = \"x.whl\"\n}":                                          `listener "handover": client_url must be an https or http URL`,
 		listener + `decision_timeout = "1m"`:                                                                            `decision_timeout must be a duration between 100ms and 20s, got "1m"`,
 		listener + `drain_timeout = "soon"`:                                                                             `drain_timeout must be a duration between 1s and 1h0m0s, got "soon"`,

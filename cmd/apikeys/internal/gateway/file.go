@@ -101,6 +101,9 @@ type listenerBlock struct {
 	RefusalBody     *string        `hcl:"refusal_body,optional"`
 	PublicURL       *string        `hcl:"public_url,optional"`
 	ClientURL       *string        `hcl:"client_url,optional"`
+	ExampleURL      *string        `hcl:"example_url,optional"`
+	ProviderName    *string        `hcl:"provider_name,optional"`
+	ProviderContact *string        `hcl:"provider_contact,optional"`
 	PublicKeysFile  *string        `hcl:"public_keys_file,optional"`
 }
 

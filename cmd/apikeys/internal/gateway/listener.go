@@ -46,6 +46,10 @@ type Listener struct {
 	PublicURL *url.URL
 	// ClientURL is where that page says that customers get the client, or nil.
 	ClientURL *url.URL
+	// ExampleURL is that of the request that the page shows next to a key, or nil.
+	ExampleURL *url.URL
+	// Provider and Contact say on the page whom customers can ask, and how.
+	Provider, Contact string
 	// PublicKeysFile is a file with the public keys for the signatures of GitHub's
 	// messages to a leaks listener.
 	PublicKeysFile string
@@ -85,6 +89,12 @@ func (f *file) buildListeners(fault faultFunc, s *Static) {
 					fault("%s: client_url %w", at, err)
 				}
 			}
+			if b.ExampleURL != nil {
+				if l.ExampleURL, err = handover.ParseExampleURL(*b.ExampleURL); err != nil {
+					fault("%s: example_url %w", at, err)
+				}
+			}
+			l.Provider, l.Contact = valueOf(b.ProviderName), valueOf(b.ProviderContact)
 		case ListenLeaks:
 			if l.PublicKeysFile == "" {
 				fault("%s: public_keys_file is required: a file with what %s answers", at, githubleaks.PublicKeysURL)
@@ -95,11 +105,16 @@ func (f *file) buildListeners(fault faultFunc, s *Static) {
 		if b.PublicKeysFile != nil && b.Type != ListenLeaks {
 			fault("%s: public_keys_file is for a listener of type leaks", at)
 		}
-		if b.PublicURL != nil && b.Type != ListenHandover {
-			fault("%s: public_url is for a listener of type handover", at)
-		}
-		if b.ClientURL != nil && b.Type != ListenHandover {
-			fault("%s: client_url is for a listener of type handover", at)
+		for _, field := range []struct {
+			name  string
+			value *string
+		}{
+			{"public_url", b.PublicURL}, {"client_url", b.ClientURL}, {"example_url", b.ExampleURL},
+			{"provider_name", b.ProviderName}, {"provider_contact", b.ProviderContact},
+		} {
+			if field.value != nil && b.Type != ListenHandover {
+				fault("%s: %s is for a listener of type handover", at, field.name)
+			}
 		}
 		if err := checkAddress(b.Address); err != nil {
 			fault("%s: address %w", at, err)

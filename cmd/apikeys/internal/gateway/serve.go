@@ -28,6 +28,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/githubleaks"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/handover"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/peeraddr"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier/verifierhttp"
 )
 
 const (
@@ -254,7 +255,10 @@ func (g *Gateway) httpServer(l Listener, config *tls.Config) *http.Server {
 	case ListenAdmin:
 		s.Handler = g.admin()
 	case ListenHandover:
-		s.Handler = handover.Handler(handover.Config{Public: l.PublicURL, Client: l.ClientURL, Vault: g.customers, Address: g.addressOf, Log: g.log})
+		s.Handler = handover.Handler(handover.Config{
+			Public: l.PublicURL, Client: l.ClientURL, Provider: l.Provider, Contact: l.Contact, Example: l.ExampleURL,
+			Places: func() verifierhttp.Places { return g.policy.Load().Places }, Vault: g.customers, Address: g.addressOf, Log: g.log,
+		})
 	case ListenLeaks:
 		s.Handler = githubleaks.Handler(githubleaks.Config{
 			Keys:     func() githubleaks.Keys { return g.policy.Load().publicKeys[l.PublicKeysFile] },

@@ -8,72 +8,119 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"net/url"
+	"path"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier/verifierhttp"
 )
 
-// TestACustomerReplacesAKeyInABrowser uses the page on a phone in dark mode, with nothing but the
-// keyboard: to fetch a key by a link, to see until when it works, and to replace it.
-func TestACustomerReplacesAKeyInABrowser(t *testing.T) {
-	engine := harness.StartEmbedded(t)
-	operator, err := vaultclient.New(vaultclient.Config{Address: engine.Addr, Auth: vaultclient.Token(engine.RootToken)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	write := func(path string, body map[string]any) map[string]any {
+// site is the page in front of an engine, with an API that accepts its keys.
+type site struct {
+	t        *testing.T
+	operator *vaultclient.Client
+	public   *url.URL
+	places   atomic.Pointer[verifierhttp.Places]
+	// scripts and claims count requests. lose is how many answers to claims are cut off.
+	scripts, claims, lose atomic.Int32
+	// held is locked while answers to claims have to wait.
+	held sync.RWMutex
+}
+
+func newSite(t *testing.T) *site {
+	t.Helper()
+	must := func(err error) {
 		t.Helper()
-		answer := map[string]any{}
-		if err := operator.Write(t.Context(), path, body, &answer); err != nil {
+		if err != nil {
 			t.Fatal(err)
 		}
-		return answer
 	}
-	write("roles/partner", map[string]any{"self_rotation": true, "overlap_period": "7d"})
-	first := write("keys/acme", map[string]any{"role": "partner"})["api_key"]
-	code := write("handover/acme", nil)["code"]
-
+	engine, s := harness.StartEmbedded(t), &site{t: t}
+	s.places.Store(&verifierhttp.Places{Bearer: true})
 	customers, err := vaultclient.New(vaultclient.Config{Address: engine.Addr, Auth: vaultclient.Anonymous{}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(err)
+	s.operator, err = vaultclient.New(vaultclient.Config{Address: engine.Addr, Auth: vaultclient.Token(engine.RootToken)})
+	must(err)
 	server := httptest.NewUnstartedServer(nil)
-	public, err := ParseURL("http://" + server.Listener.Addr().String() + "/keys")
-	if err != nil {
-		t.Fatal(err)
-	}
+	origin := "http://" + server.Listener.Addr().String()
+	s.public, err = ParseURL(origin + "/keys")
+	must(err)
 	client, err := ParseClientURL("https://example.com/downloads/of/our/company/vault_apikeys-0.2.0-py3-none-any.whl")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(err)
+	example, err := ParseExampleURL(origin + "/api?page[size]=1&all=$1")
+	must(err)
 	page := Handler(Config{
-		Public: public, Client: client, Vault: customers, Log: slog.New(slog.DiscardHandler),
+		Public: s.public, Client: client, Provider: "Example <Trading>", Contact: "api@example.com", Example: example,
+		Places: func() verifierhttp.Places { return *s.places.Load() }, Vault: customers, Log: slog.New(slog.DiscardHandler),
 		Address: func(*http.Request) netip.Addr { return netip.MustParseAddr("192.0.2.7") },
 	})
-	var scripts atomic.Int32
 	server.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, ".js") {
-			scripts.Add(1)
+		switch path.Base(r.URL.Path) {
+		case "api":
+			key, _ := s.places.Load().FindIn(r)
+			var verdict struct{ Code string }
+			_ = s.operator.Write(r.Context(), "verify", map[string]any{"api_key": key}, &verdict)
+			_, _ = fmt.Fprintf(w, "%s for %s", verdict.Code, r.URL.Query().Get("all"))
+			return
+		case "page.js":
+			s.scripts.Add(1)
+		case "claim":
+			s.claims.Add(1)
+			s.held.RLock()
+			defer s.held.RUnlock()
+			if s.lose.CompareAndSwap(1, 0) {
+				page.ServeHTTP(httptest.NewRecorder(), r)
+				w.Header().Set("Content-Length", "100") // and nothing follows
+				return
+			}
 		}
 		page.ServeHTTP(w, r)
 	})
 	server.Start()
 	t.Cleanup(server.Close)
+	s.write("roles/partner", map[string]any{"self_rotation": true, "overlap_period": "7d"})
+	return s
+}
+
+func (s *site) write(route string, body map[string]any) map[string]any {
+	s.t.Helper()
+	answer := map[string]any{}
+	if err := s.operator.Write(s.t.Context(), route, body, &answer); err != nil {
+		s.t.Fatal(err)
+	}
+	return answer
+}
+
+// waitFor waits until an expression in the page has a text. It does not show the value, which may be a key.
+func waitFor(t *testing.T, b *harness.Browser, expression, want string) {
+	t.Helper()
+	harness.Eventually(t, 20*time.Second, 20*time.Millisecond, func() error {
+		if got := b.Run("return " + expression); !strings.Contains(got, want) {
+			return fmt.Errorf("%s has %d characters, and not yet %q", expression, len(got), want)
+		}
+		return nil
+	})
+}
+
+// TestACustomerReplacesAKeyInABrowser uses the page on a phone in dark mode, with nothing but the
+// keyboard: to fetch a key by a link, to see until when it works, and to replace it.
+func TestACustomerReplacesAKeyInABrowser(t *testing.T) {
+	s := newSite(t)
+	write, public := s.write, s.public
+	first := write("keys/acme", map[string]any{"role": "partner"})["api_key"]
+	code := write("handover/acme", nil)["code"]
 
 	b := harness.StartBrowser(t)
 	phone := harness.Screen{Width: 360, Height: 740, Dark: true}
 	sees := func(expression, want string) {
 		t.Helper()
-		harness.Eventually(t, 20*time.Second, 20*time.Millisecond, func() error {
-			if got := b.Run("return " + expression); !strings.Contains(got, want) {
-				return fmt.Errorf("%s has %d characters, and not yet %q", expression, len(got), want)
-			}
-			return nil
-		})
+		waitFor(t, b, expression, want)
 		for _, screen := range []harness.Screen{{Width: 360, Height: 740}, {Width: 1280, Height: 900, Dark: true}, phone} {
 			b.Resize(screen)
 			if width := b.Run("return document.documentElement.scrollWidth"); width != fmt.Sprint(screen.Width) {
@@ -132,9 +179,9 @@ func TestACustomerReplacesAKeyInABrowser(t *testing.T) {
 		_, _ = fmt.Fprintf(w, `<iframe src="%s"></iframe>`, public)
 	}))
 	t.Cleanup(other.Close)
-	before := scripts.Load()
+	before := s.scripts.Load()
 	b.Open(other.URL)
-	if framed := scripts.Load() - before; framed != 0 {
+	if framed := s.scripts.Load() - before; framed != 0 {
 		t.Error("another site shows the page in a frame")
 	}
 }
