@@ -139,6 +139,13 @@ func TestSupportFindsCustomersAmongMany(t *testing.T) {
 		}
 		return nil
 	})
+	for _, customer := range []string{"Alpha AG", "Beta AB", "Gamma SA"} { // each is refused with the version that it used
+		name := "cut-" + customer[:4]
+		used := m.key(name, "many", "custom_metadata", map[string]any{"original_name": customer})
+		m.accepts(used)
+		m.rotate(name, "overlap_period", 0)
+		m.rejects("RETIRED", used)
+	}
 	b, _, _, shows := m.openUI(t)
 	b.Resize(harness.Screen{Width: 1280, Height: 900})
 	is := func(expression string) {
@@ -158,16 +165,19 @@ func TestSupportFindsCustomersAmongMany(t *testing.T) {
 	for _, want := range []string{"more version ends", "株式会社さくら version 1 ends", "staged version 2 becomes the current one", "staged version 1 ends at the latest"} {
 		shows(".week", want)
 	}
+	shows(".findings h3", "Refused with a version that a person has ended")
+	shows(".findings summary", "Beta AB")
+	is(`document.querySelectorAll(".findings li:has(details)").length === 1 && document.querySelectorAll(".findings details").length === 3`)
 	b.Run(`document.querySelector(".skip").focus()`)
 	b.Type(harness.KeyEnter)
 	is(`document.activeElement.id === "main" && location.hash === "#/"`)
 
 	b.Click("nav a[href='#/all']")
-	shows(".total", "1 to 100 of 214")
+	shows(".total", "1 to 100 of 217")
 	shows("tbody th a", "globex\nOff\nsakura\nshop-000")
-	is(`document.querySelectorAll("td[data-label='Last used'] time").length === 1`)
+	is(`document.querySelectorAll("td[data-label='Last used'] time").length === 4`)
 	b.Click("a[rel=next]")
-	shows("tbody tr:first-child", "shop-097")
+	shows("tbody tr:first-child", "shop-094")
 	b.Click("a[href='#/keys/shop-180']")
 	shows("h1", "shop-180")
 	b.Run("history.back()")

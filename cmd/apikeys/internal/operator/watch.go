@@ -80,7 +80,11 @@ type watch struct {
 }
 
 func (w *watch) showOnce(ctx context.Context) error {
-	if err := w.begin(w.board.look(ctx, manyRollovers)); err != nil {
+	progress := w.Progress("Reading up to %d rollovers ...")
+	progress.Done(manyRollovers)
+	err := w.board.look(ctx, manyRollovers)
+	progress.End()
+	if err := w.begin(err); err != nil {
 		return err
 	}
 	if w.Format != console.Table {

@@ -148,7 +148,7 @@ func TestThePageInABrowser(t *testing.T) {
 		}
 	}
 	for _, page := range []struct{ address, title string }{
-		{"#/", "3 items"}, {"#/keys/acme", "acme"}, {"#/rollovers", "Rollovers"}, {"#/incidents", "Incidents"}, {"#/incidents/git-4711", "git-4711"}, {"#/keys/nobody", "There is no key"},
+		{"#/", "3 items"}, {"#/all", "Keys"}, {"#/keys/acme", "acme"}, {"#/rollovers", "Rollovers"}, {"#/incidents", "Incidents"}, {"#/incidents/git-4711", "git-4711"}, {"#/keys/nobody", "There is no key"},
 	} {
 		fits(page.address, page.title)
 	}

@@ -31,6 +31,12 @@ type overview struct {
 // findings has the findings of one urgency.
 type findings struct {
 	Title string
+	Cards []*card
+}
+
+// card has one finding, or several with the same cause. Then Title says what that is.
+type card struct {
+	Title string
 	All   []finding
 }
 
@@ -39,7 +45,15 @@ type finding struct {
 	By moment
 }
 
-var urgencies = map[advice.Urgency]string{advice.Urgent: "Now", advice.Soon: "Soon", advice.Someday: "When you have time"}
+var urgencies = map[advice.Urgency]string{advice.Urgent: "Now", advice.Soon: "Soon", advice.Someday: "When you have time", advice.Known: "Good to know"}
+
+// causes has the titles of cards with several findings.
+var causes = map[string]string{
+	"lapsed": "Refused with a version whose overlap is over", "ended": "Refused with a version that a person has ended",
+	"leaked": "Refused with a version that may have leaked", "closed": "Disabled or expired", "limits": "Refused for an address or a scope",
+	"wrong_secret": "Refused for a wrong secret, or without a reported reason", "doubtful": "Replaced from an unknown network",
+	"left_behind": "Used an old version last", "not_fetched": "New version not fetched",
+}
 
 func (s *server) overview(ctx context.Context, q *question) (any, error) {
 	o, coming := &overview{}, &week{from: s.now().UTC(), events: map[[2]string]event{}}
@@ -58,24 +72,30 @@ func (s *server) overview(ctx context.Context, q *question) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.Groups = s.byUrgency(report.Findings); !coming.hasEnds {
+	if o.Groups = s.byUrgency(slices.Concat(report.Findings, report.Known)); !coming.hasEnds {
 		o.Unread = report.Unread
 	}
 	o.Count, o.Well, o.Unseen, o.Days = len(report.Findings), report.Well, report.Unseen, coming.days(s)
 	return o, nil
 }
 
-// byUrgency groups findings, which are sorted with the worst first.
+// byUrgency groups findings, which are sorted with the worst first, by urgency and then by cause.
 func (s *server) byUrgency(all []advice.Finding) []findings {
 	var groups []findings
 	for _, f := range all {
 		f.Text = engine.ShownText(f.Text)
-		title := urgencies[f.Urgency]
-		if len(groups) == 0 || groups[len(groups)-1].Title != title {
+		if title := urgencies[f.Urgency]; len(groups) == 0 || groups[len(groups)-1].Title != title {
 			groups = append(groups, findings{Title: title})
 		}
-		group := &groups[len(groups)-1]
-		group.All = append(group.All, finding{f, s.at(f.By)})
+		group, cause := &groups[len(groups)-1], ""
+		if f.Key != "" {
+			cause = causes[f.Cause]
+		}
+		i := slices.IndexFunc(group.Cards, func(c *card) bool { return cause != "" && c.Title == cause })
+		if i < 0 {
+			i, group.Cards = len(group.Cards), append(group.Cards, &card{Title: cause})
+		}
+		group.Cards[i].All = append(group.Cards[i].All, finding{f, s.at(f.By)})
 	}
 	return groups
 }
