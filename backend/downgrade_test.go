@@ -34,6 +34,9 @@ type olderStep struct {
 // newSince433cc90 has the beginnings of those items on the upgrade page that are true for commit 433cc90, too.
 var newSince433cc90 = []string{"**If a key of a role with `self_rotation` leaks, the newer keys", "**Keys do not rotate if the `rotation_schedule` of their role has a time zone", "A new key that a customer got at `rotate-self`"}
 
+// newSince414e115a has the same for commit 414e115a. They are true for all commits before it.
+var newSince414e115a = []string{"A role with both `rotation_period` and `rotation_schedule`", "A paused rotation"}
+
 // losses are the items under "Downgrade" on the upgrade page, and the answers that show them. lost is set if
 // evidence is complete only since the upgrade.
 func losses(answers map[string]string, lost bool) (items []string) {
@@ -50,6 +53,8 @@ func losses(answers map[string]string, lost bool) (items []string) {
 		{newSince433cc90[2], answers["exchanged"] == "1"},
 		{"Claim codes and links from `handover` get error 400", answers["claim"] == "refused"},
 		{"A rotation of only some `keys` of a role stops", answers["job"] == "refused"},
+		{newSince414e115a[0], answers["period with schedule"] == "2"},
+		{newSince414e115a[1], answers["paused job"] == "refused" && answers["key of a paused job"] == "1"},
 		{"No [evidence]", lost},
 	} {
 		if loss.shown {
@@ -79,7 +84,7 @@ func TestAMountGoesBackAndReturns(t *testing.T) {
 			said = append(said, item)
 		}
 	}
-	for commit, documented := range map[string][]string{"6949356": said, "433cc90": newSince433cc90} {
+	for commit, documented := range map[string][]string{"6949356": said, "433cc90": slices.Concat(newSince433cc90, newSince414e115a), "414e115a": newSince414e115a} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			older := compileOlder(t, commit)
@@ -120,6 +125,10 @@ func TestAMountGoesBackAndReturns(t *testing.T) {
 					t.Errorf("the incident %s was %v, and is %v", id, before, now)
 				}
 			}
+			if job, r := w.read("roles/held/rotate"), w.read("roles/yearly"); job[fieldState] != "paused" || r[fieldRotationSchedule] != "0 0 1 1 *" ||
+				answers["moved"] != "VALID" || answers["action"] != "refused" {
+				t.Errorf("the paused job is %v, and the role with a period and a schedule %v: %v", job, r, answers)
+			}
 			lines, complete := w.evidence(nil)
 			w.hasEvidence(lines, complete)
 
@@ -159,6 +168,17 @@ func (w *cutWorld) prepareDowngrade() (first []olderStep, probes map[string]olde
 	w.write("roles/zoned", object{"prefix": "tm_zoned", "rotation_schedule": "CRON_TZ=Europe/Berlin 0 12 * * *", "rotation_jitter": 0})
 	w.key("zoned", object{fieldRole: "zoned"})
 	probes["zoned"] = olderStep{Op: logical.ReadOperation, Path: "static-creds/zoned"}
+	w.write("roles/yearly", object{fieldRotationPeriod: "20h", fieldRotationSchedule: "0 0 1 1 *", "rotation_window": "1h"})
+	probes["moved"] = verify(w.key("yearly", plain))
+	w.write("keys/yearly", object{fieldRole: "yearly"})
+	probes["period with schedule"] = olderStep{Op: logical.ReadOperation, Path: "static-creds/yearly"}
+	probes["action"] = olderStep{Op: logical.UpdateOperation, Path: "roles/yearly/rotate", Data: object{fieldAction: "pause"}}
+	w.write("roles/held", nil)
+	w.key("held", object{fieldRole: "held"})
+	w.write("roles/held/rotate", nil)
+	w.write("roles/held/rotate", object{fieldAction: "pause"})
+	probes["paused job"] = olderStep{Op: logical.ReadOperation, Path: "roles/held/rotate"}
+	probes["key of a paused job"] = olderStep{Op: logical.ReadOperation, Path: "static-creds/held"}
 	w.write("roles/self", object{"prefix": "tm_self", "self_rotation": true})
 	exchanged := text(w.t, w.write("rotate-self", object{fieldAPIKey: w.key("exchanged", object{fieldRole: "self"})})[fieldAPIKey])
 	probes["exchanged"] = olderStep{Op: logical.ReadOperation, Path: "static-creds/exchanged"}
