@@ -50,6 +50,18 @@ func TestALeakByNameEndsWhatCouldBeRestored(t *testing.T) {
 	}
 }
 
+func TestASuspectStaysOneIfItIsRevokedBeforeTheDecision(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.role(object{"overlap_period": "1h"})
+	v1, v2 := m.key("acme", nil), m.rotate("acme", nil)
+	m.clock.Advance(2 * time.Hour)
+	m.write("incidents/log", object{"keys": "acme", "mode": "decide"})
+	m.write("revoke/acme", object{"version": 1})
+	m.write("incidents/log", object{"mode": "end"})
+	m.wantCodes("COMPROMISED COMPROMISED", v1, v2)
+}
+
 func TestASuspectVersionIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)

@@ -90,6 +90,9 @@ func reaches(day time.Time, daily time.Duration) time.Time {
 // refVersion is one version of a key. state is the last recorded one. at returns the
 // present one, which also depends on the time.
 type refVersion struct {
+	// forfeited is when it was ended for good although it could be restored.
+	forfeited time.Time
+
 	number   int
 	token    string // "" where nobody has seen it
 	state    string

@@ -22,7 +22,7 @@ func (i *refIncident) concerns(k *refKey, t time.Time) []int {
 	settled.settle(now)
 	from := soonest(now, i.opened)
 	for _, v := range settled.versions {
-		if v.accepted(now) || v.ended.After(from) || v.restorable.After(from) {
+		if v.accepted(now) || v.ended.After(from) || v.restorable.After(from) || v.forfeited.After(from) {
 			versions = append(versions, v.number)
 		}
 	}

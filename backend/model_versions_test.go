@@ -84,6 +84,9 @@ func (v *refVersion) end(state string, at time.Time) {
 	if v.ended.IsZero() || v.ended.After(at) {
 		v.ended = at
 	}
+	if at.Before(v.restorable) {
+		v.forfeited = at
+	}
 	v.state, v.readable, v.handover, v.restorable = state, false, false, time.Time{}
 	if v.until.After(at) {
 		v.until = at

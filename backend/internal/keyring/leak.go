@@ -90,7 +90,7 @@ func (k *Key) NeedsSuccessor(l Leak, now time.Time) bool {
 // usableAfter reports whether v was accepted, or could be restored, after t, by what is known at now.
 func (v *Version) usableAfter(t, now time.Time) bool {
 	end := v.EndedAt(now)
-	return end.IsZero() || end.After(t) || v.StateAt(now) == StateRetired && v.restorableUntil().After(t)
+	return end.IsZero() || end.After(t) || v.ForfeitedTime.After(t) || v.StateAt(now) == StateRetired && v.restorableUntil().After(t)
 }
 
 // HasLeaked reports whether v has ended as compromised, or does so after an overlap.

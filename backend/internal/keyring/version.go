@@ -83,6 +83,8 @@ type Version struct {
 	RestorableUntil time.Time `json:"restorable_until,omitzero"`
 	Reason          string    `json:"reason,omitempty"`
 
+	// ForfeitedTime is when the version was ended for good although it could still be restored.
+	ForfeitedTime time.Time `json:"forfeited_time,omitzero"`
 	// Incident is the mark of the incident that ended the version, or that made it as the
 	// successor of a leaked one.
 	Incident string `json:"incident,omitempty"`
@@ -240,6 +242,9 @@ func (v *Version) end(state State, at time.Time, reason string) {
 	}
 	if v.EndedTime.IsZero() || v.EndedTime.After(at) {
 		v.EndedTime = at
+	}
+	if at.Before(v.RestorableUntil) {
+		v.ForfeitedTime = at
 	}
 	v.State = state
 	v.Reason = reason
