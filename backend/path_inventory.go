@@ -41,7 +41,9 @@ func (b *Backend) pathInventory() []*framework.Path {
 		Pattern:      inventoryPattern,
 		DisplayAttrs: display("inventory"),
 		Fields: fields{
-			fieldRole:  inQuery(textField("Return only keys of this role. By default all.")),
+			fieldRole: inQuery(textField("Return only keys of this role. By default all.")),
+			fieldMetadata: inQuery(pairsField("Return only keys whose custom_metadata has all these names, with exactly these values. " +
+				"Each response searches up to 1000 keys. Damaged keys are returned too.")),
 			fieldUse:   inQuery(boolField("Add last_used_time, health and the facts for an audit to each key, which takes longer.")),
 			fieldAfter: inQuery(textField("The value of next in the previous response. Absent for the first page.")),
 			fieldLimit: inQuery(byDefault(intField("Maximum number of keys in the response, from 1 to 1000."), maxItems)),
@@ -188,7 +190,7 @@ func (inv *inventory) readInPassing(ctx context.Context, ids []string) ([]member
 	return members, nil
 }
 
-// add adds the row of a key. Deleted and leased keys have none.
+// add adds the row of a key. Deleted and leased keys have none, nor have those with other metadata.
 func (inv *inventory) add(ctx context.Context, roleName, id string, m member) error {
 	if m.damaged {
 		inv.addDamaged(roleName, id, "")
@@ -196,6 +198,11 @@ func (inv *inventory) add(ctx context.Context, roleName, id string, m member) er
 	}
 	if m.key == nil || m.key.Leased() || m.key.Role != roleName {
 		return nil
+	}
+	for name, want := range inv.pairs(fieldMetadata) {
+		if value, has := m.key.CustomMetadata[name]; !has || value != want {
+			return nil
+		}
 	}
 	r, err := inv.keeper.RoleOf(ctx, m.key)
 	if errors.Is(err, store.ErrDamaged) {
