@@ -178,7 +178,7 @@ func TestEachPageAsksForWhatItShows(t *testing.T) {
 		asks             []string
 	}{
 		{"overview", "", "", "3 items need attention", []string{
-			"info", "inventory", "keys/globex", "list incidents", "list roles", "list rollovers", "list verifiers", "list webhooks", "refusals",
+			"identify", "info", "inventory", "keys/globex", "list incidents", "list roles", "list rollovers", "list verifiers", "list webhooks", "refusals",
 			"roles/partner", "roles/trading", "rollovers/acme", "rollovers/globex", "sys/internal/ui/mounts/apikeys", "verifiers/eu-1"}},
 		{"key", "acme", "", "still accepted, until 14 Mar, 07:20", []string{"history/acme", "identify", "keys/acme", "rollovers/acme", "usage/acme"}},
 		{"rollovers", "", "", "Clients will be left behind", []string{"list rollovers", "rollovers/acme", "rollovers/globex"}},
