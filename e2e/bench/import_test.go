@@ -26,7 +26,7 @@ const (
 // on the same servers, batch by batch in turn. Meanwhile other keys of the same mount are verified at a fixed rate.
 func BenchmarkImport(b *testing.B) {
 	harness.Binary(b) // skip before the builds
-	size := harness.EnvNumber(b, "IMPORT_KEYS", importBatch, 20000)
+	size := harness.EnvNumber(b, "IMPORT_KEYS", 1, 20000)
 	plugins := []harness.BuiltPlugin{buildCommit(b, serialImport), harness.Plugin(b, harness.PluginOptions{})}
 	for _, nodes := range []int{1, 3} {
 		b.Run(fmt.Sprint("nodes=", nodes), func(b *testing.B) {
@@ -45,19 +45,19 @@ func BenchmarkImport(b *testing.B) {
 			}
 			for from := 0; from < size; from += importBatch {
 				for i := range sides {
-					sides[i].turn(b, t, from)
+					sides[i].turn(b, t, from, min(importBatch, size-from))
 				}
 			}
 			for i, name := range []string{serialImport, "this version"} {
 				s := sides[i]
-				_, _ = fmt.Fprintf(os.Stdout, "\n%d nodes, %s: %d keys in %s; the slowest of 100 verifications takes %.1f times as long as without an import",
+				_, _ = fmt.Fprintf(os.Stdout, "\n%d node(s), %s: %d keys in %s; the slowest of 100 verifications takes %.1f times as long as without an import",
 					nodes, name, size, s.took.Round(time.Second), slowest(s.meanwhile).Seconds()/slowest(s.calm).Seconds())
 			}
 			ratio, budget := sides[1].took.Seconds()/sides[0].took.Seconds(), 1.0
 			if nodes > 1 {
 				budget = mostOfSerialImport
 			}
-			tell(b, fmt.Sprintf("time of an import on %d nodes against %s", nodes, serialImport), ratio, []float64{ratio}, fmt.Sprintf("at most %.1f", budget), ratio <= budget)
+			tell(b, fmt.Sprintf("time of an import on %d node(s) against %s", nodes, serialImport), ratio, []float64{ratio}, fmt.Sprintf("at most %.1f", budget), ratio <= budget)
 		})
 	}
 }
@@ -71,16 +71,16 @@ type importSide struct {
 }
 
 // turn imports a batch, and then only verifies for a moment.
-func (s *importSide) turn(b *testing.B, t *target, from int) {
+func (s *importSide) turn(b *testing.B, t *target, from, n int) {
 	b.Helper()
-	items := make([]any, importBatch)
+	items := make([]any, n)
 	for i := range items {
 		items[i] = map[string]any{"name": fmt.Sprint("customer-", from+i), "role": "partner", "import_key": "legacy-" + rand.Text()}
 	}
 	s.meanwhile = append(s.meanwhile, t.rate(b, s.load, func() {
 		begun := time.Now()
 		done, err := t.srv.Client.Logical().Write(s.mount+"/import", map[string]any{"batch_input": items})
-		if s.took += time.Since(begun); err != nil || numberOf(b, done.Data["imported"]) != importBatch {
+		if s.took += time.Since(begun); err != nil || numberOf(b, done.Data["imported"]) != float64(n) {
 			b.Errorf("a batch was not imported whole: %v", err)
 		}
 	})...)
