@@ -19,12 +19,17 @@ func TestARotationNeverActivatesAnOfferedVersion(t *testing.T) {
 		rotate func(m *mount)
 		codes  string
 	}{
-		"by hand":        {nil, func(m *mount) { m.rotate("acme", nil) }, "VALID VALID"},
-		"with a delay":   {nil, func(m *mount) { m.rotate("acme", object{fieldActivationDelay: "10m"}) }, "VALID VALID"},
-		"the role":       {nil, func(m *mount) { m.write("roles/r/rotate", nil); m.tick() }, "VALID VALID"},
-		"by schedule":    {object{fieldRotationPeriod: "24h"}, func(m *mount) { m.clock.Advance(24 * time.Hour); m.tick() }, "VALID VALID"},
-		"by version_ttl": {object{fieldRotationPeriod: "24h", "version_ttl": "25h"}, func(m *mount) { m.clock.Advance(24 * time.Hour); m.tick() }, "VALID VALID"},
-		"by revoke":      {nil, func(m *mount) { m.write("revoke/acme", object{fieldVersion: 1, "rotate": true}) }, "REVOKED VALID"},
+		"by hand":      {nil, func(m *mount) { m.rotate("acme", nil) }, "VALID VALID"},
+		"with a delay": {nil, func(m *mount) { m.rotate("acme", object{fieldActivationDelay: "10m"}) }, "VALID VALID"},
+		"the role":     {nil, func(m *mount) { m.write("roles/r/rotate", nil); m.tick() }, "VALID VALID"},
+		"by schedule":  {object{fieldRotationPeriod: "24h"}, func(m *mount) { m.clock.Advance(24 * time.Hour); m.tick() }, "VALID VALID"},
+		"by version_ttl": {object{fieldRotationPeriod: "24h", "version_ttl": "25h"}, func(m *mount) {
+			m.role(object{fieldRotationPeriod: "30d", "version_ttl": "31d"}) // the version keeps its end
+			m.tick()
+			m.clock.Advance(24 * time.Hour)
+			m.tick()
+		}, "VALID VALID"},
+		"by revoke": {nil, func(m *mount) { m.write("revoke/acme", object{fieldVersion: 1, "rotate": true}) }, "REVOKED VALID"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -78,6 +83,9 @@ func TestARefusedRotationIsTriedAgainDespiteAnOffer(t *testing.T) {
 	m.clock.Advance(wholeDay)
 	m.tick()
 	m.wantStates("acme", "retiring active pending")
+	if next := moment(t, m.read("keys/acme")[fieldNextRotation]); next.Sub(m.clock.Now()) > time.Hour {
+		t.Errorf("the rotation is tried again at %s", next)
+	}
 	m.pass(62 * time.Minute)
 	m.wantStates("acme", "retired retiring retiring active")
 }
@@ -168,5 +176,29 @@ func TestAnOperatorIsToldWhatTheCustomerHasJustGot(t *testing.T) {
 		m.key(name, nil)
 		m.exchange(m.rotate(name, object{fieldOverlapPeriod: 0}))
 		warns(c.verb+"/"+name, c.data, "got version 3 at rotate-self, and may be about to install it. "+c.want)
+	}
+}
+
+func TestAnOfferThatAnOlderPluginStoredFollowsTheRule(t *testing.T) {
+	t.Parallel()
+	state := keptStates(t)["v0.2.0-414e115a"]
+	for _, used := range []bool{false, true} {
+		w := state.open(t, nil)
+		if err := w.initialize(); err != nil {
+			t.Fatal(err)
+		}
+		offered := text(t, w.write(claimPattern, object{"code": w.write("handover/offered", nil)["code"]})[fieldAPIKey])
+		if w.clock.Advance(wholeDay); !used {
+			w.rotate("offered", nil)
+			w.wantStates("offered", "retiring retiring active")
+			continue
+		}
+		w.wantCodes("VALID", offered)
+		w.tell()
+		w.write("sweep", nil)
+		w.wantStates("offered", "retiring active")
+		if next := moment(t, w.read("keys/offered")[fieldNextRotation]); next.Sub(w.clock.Now()) < 90*wholeDay {
+			t.Errorf("the key is replaced %s after its first use", next.Sub(w.clock.Now()))
+		}
 	}
 }
