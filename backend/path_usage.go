@@ -21,6 +21,7 @@ const (
 	usagePattern       = "usage/(?P<name>.+)"
 
 	fieldNetworks         = "networks"
+	fieldRefusedNetworks  = "refused_networks"
 	fieldNetworksComplete = "networks_complete"
 
 	// maxReported bounds one count of a report.
@@ -42,7 +43,9 @@ func usageEntryFields() fields {
 		"code":       textField("With which code of verify the refused uses were refused."),
 		fieldNetworks: listField("The networks of clients whose accepted uses are first reported here, such as 203.0.113.0/24 and " +
 			"2001:db8:1::/48."),
-		fieldNetworksComplete: boolField("Whether the networks of all accepted uses are in this report and the earlier ones."),
+		fieldRefusedNetworks: listField("The networks of clients whose uses were refused."),
+		fieldNetworksComplete: boolField("Whether the networks of all accepted uses are in this report and the earlier ones, and " +
+			"refused_networks, if given, has those of all refused uses."),
 	}
 }
 
@@ -57,8 +60,8 @@ func (b *Backend) pathUsage() []*framework.Path {
 				"sequence": required(intField("Number of this report since the start of the verifier, from 1.")),
 				"reported_through": textField("RFC 3339 time until which this report and earlier ones have all uses. Without it, no version counts " +
 					"as drained."),
-				"entries": itemsField("Up to 1000 maps of key_id, version, source, count, refused, last_used, code, networks and " +
-					"networks_complete."),
+				"entries": itemsField("Up to 1000 maps of key_id, version, source, count, refused, last_used, code, networks, " +
+					"refused_networks and networks_complete."),
 			},
 			Operations: map[logical.Operation]framework.OperationHandler{
 				logical.UpdateOperation: b.forwarded(b.reportUsage, "Report uses of keys that a verifier has checked.", "report", answers("What was counted.", fields{
@@ -95,7 +98,8 @@ effect.`,
 						"value has use_count, refused, last_used_time and sources, a map by source. Each source has count, refused, " +
 						"last_used_time, and the accepted uses in the minutes of the last hour and in hours, by the time at which each begins. Its " +
 						"networks have network, first_used_time and last_used_time, the one that was used last first; networks_complete says " +
-						"whether there were no others for usage_retention."}),
+						"whether there were no others for usage_retention. If networks of refused uses are known, " +
+						"refused_networks and refused_networks_complete say the same about those."}),
 					fieldKnownSince: always(timeField("Start of complete counts.")),
 				})),
 			},
@@ -135,6 +139,9 @@ func (b *Backend) readUsage(ctx context.Context, c *call) (*logical.Response, er
 			}
 			putTime(data, "last_used_time", s.AcceptedAtLatest())
 			data[fieldNetworks], data[fieldNetworksComplete] = clientsOf(s.Networks.Clients()), s.Networks.CompleteSince(since)
+			if refused := s.RefusedFrom.Clients(); len(refused) > 0 {
+				data[fieldRefusedNetworks], data["refused_networks_complete"] = clientsOf(refused), s.RefusedFrom.CompleteSince(since)
+			}
 			sources[shown[name]] = data
 		}
 		data := map[string]any{"use_count": v.Count, "refused": v.Refused, "sources": sources}
@@ -207,7 +214,7 @@ func (b *Backend) reportUsage(ctx context.Context, c *call) (*logical.Response, 
 		for _, e := range entries {
 			if e.key.Deleted.IsZero() {
 				c.tracker.Add(e.lastUsed, e.key.ID, e.version.Number, e.source, usage.Counts{
-					Accepted: e.count, Refused: e.refused, Stale: e.stale(), Code: e.reason(), Networks: e.networks,
+					Accepted: e.count, Refused: e.refused, Stale: e.stale(), Code: e.reason(), Networks: e.networks, RefusedFrom: e.refusedFrom,
 				})
 			}
 		}
@@ -225,7 +232,7 @@ func (b *Backend) reportUsage(ctx context.Context, c *call) (*logical.Response, 
 			}
 			if code := e.ended(); code != "" {
 				b.count("reported_refusals", e.key.Role, string(code), int(e.refused)) //nolint:gosec // a report cannot hold more
-				c.sightings.refused(now, e.lastUsed, e.key, &e.version, code, e.source, e.refused)
+				c.sightings.refused(now, e.lastUsed, e.key, &e.version, code, e.source, e.refusedFrom, e.refused)
 			}
 		}
 	}

@@ -63,7 +63,7 @@ type sightings struct {
 	tracker  *usage.Tracker
 	detector *anomaly.Detector
 	// tried is told of refused uses of a leaked version.
-	tried func(k *keyring.Key, v *keyring.Version, at time.Time, source string, uses uint64)
+	tried func(k *keyring.Key, v *keyring.Version, at time.Time, source string, from []record.Network, uses uint64)
 	// writable is false on a node that may not write histories.
 	writable bool
 	// queue has the sightings that the sightingWriter is to write.
@@ -85,7 +85,7 @@ func (s *sightings) countVerified(now time.Time, k *keyring.Key, verdict record.
 		}
 		return first
 	}
-	uses, ended := usage.Counts{Refused: 1, Code: verdict.Code}, hasEnded(k, verdict.Code, now)
+	uses, ended := usage.Counts{Refused: 1, Code: verdict.Code, RefusedFrom: []record.Network{network}}, hasEnded(k, verdict.Code, now)
 	if ended && isStale(verdict.Code) {
 		uses.Stale = 1
 	}
@@ -94,7 +94,7 @@ func (s *sightings) countVerified(now time.Time, k *keyring.Key, verdict record.
 	}
 	if ended {
 		v, _ := k.Version(verdict.Version)
-		s.refused(now, now, k, &v, verdict.Code, source, 1)
+		s.refused(now, now, k, &v, verdict.Code, source, uses.RefusedFrom, 1)
 	}
 	return nil
 }
@@ -127,14 +127,14 @@ func hasEnded(k *keyring.Key, code record.Code, at time.Time) bool {
 }
 
 // refused looks at uses of a version that had ended, and queues what is remarkable about them.
-// They came from source, the last of them at the time at, and were refused with code, here or
+// They came from source and the networks in from, the last of them at the time at, and were refused with code, here or
 // by a verifier elsewhere. That a lease has run out is not remarkable.
-func (s *sightings) refused(now, at time.Time, k *keyring.Key, v *keyring.Version, code record.Code, source string, uses uint64) {
+func (s *sightings) refused(now, at time.Time, k *keyring.Key, v *keyring.Version, code record.Code, source string, from []record.Network, uses uint64) {
 	if isStale(code) && !k.Leased() && rollover.FailedBy(v, k.Now(now)) {
 		s.addOnce(sighting{keyID: k.ID, version: v.Number, kind: sawStaleUse})
 	}
 	if v.Incident != "" {
-		s.tried(k, v, at, shownSource(source), uses)
+		s.tried(k, v, at, shownSource(source), from, uses)
 	}
 	if code == record.CodeExpired && k.Leased() {
 		return

@@ -37,8 +37,9 @@ type usageEntry struct {
 	source         string
 	count, refused uint64
 	lastUsed       time.Time
-	// networks are those of the accepted uses, zero for uses whose network is unknown.
-	networks []record.Network
+	// networks are those of the accepted uses, and refusedFrom those of the refused ones; zero for
+	// uses whose network is unknown.
+	networks, refusedFrom []record.Network
 	// code is the reason for the refused uses, as the verifier reports it.
 	code record.Code
 }
@@ -161,29 +162,38 @@ func (b *Backend) usageEntry(ctx context.Context, c *call, item any, now time.Ti
 	if !ok || version.Number < 1 {
 		return usageEntry{}, badInput("version: the key has no version %d", one.number(fieldVersion))
 	}
-	networks, err := c.networksIn(one, count)
+	networks, err := c.networksIn(one, fieldNetworks, count)
 	if err != nil {
 		return lost, err
 	}
+	refusedFrom, err := c.networksIn(one, fieldRefusedNetworks, refused)
+	if err != nil {
+		return lost, err
+	}
+	if refused == 0 {
+		refusedFrom = nil
+	} else if len(refusedFrom) == 0 { // networks_complete of older verifiers is only about accepted uses
+		refusedFrom = []record.Network{0}
+	}
 	return usageEntry{
-		key: k, version: version, source: usage.SourceName(c.caller(), source), networks: networks,
+		key: k, version: version, source: usage.SourceName(c.caller(), source), networks: networks, refusedFrom: refusedFrom,
 		count: uint64(count), refused: uint64(refused), lastUsed: lastUsed, code: record.Code(one.text("code")),
 	}, nil
 }
 
-// networksIn returns the networks in an entry with count accepted uses. Unless the verifier says
+// networksIn returns the networks in a field of an entry, which is about count uses. Unless the verifier says
 // that there were no others, one of them is unknown.
-func (c *call) networksIn(entry *call, count int) ([]record.Network, error) {
-	given := entry.list(fieldNetworks)
+func (c *call) networksIn(entry *call, field string, count int) ([]record.Network, error) {
+	given := entry.list(field)
 	if len(given) > maxReportedNetworks {
-		return nil, badInput("networks must hold at most %d, got %d", maxReportedNetworks, len(given))
+		return nil, badInput("%s must hold at most %d, got %d", field, maxReportedNetworks, len(given))
 	}
 	keep := c.store.KeepsNetworks()
 	var networks []record.Network
 	for _, text := range given {
 		n, err := record.ParseNetwork(text)
 		if err != nil {
-			return nil, badInput("networks must be in CIDR notation, of /24 for IPv4 and of /48 for IPv6")
+			return nil, badInput("%s must be in CIDR notation, of /24 for IPv4 and of /48 for IPv6", field)
 		}
 		if keep {
 			networks = append(networks, n)

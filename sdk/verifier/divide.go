@@ -35,7 +35,7 @@ func (e *Use) texts() int {
 	if e.Code != "" {
 		n += 2
 	}
-	if e.Networks != "" {
+	if e.Networks != "" || e.RefusedNetworks != "" { // no entry has both
 		n += 2
 	}
 	if e.NetworksComplete {

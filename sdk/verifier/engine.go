@@ -130,6 +130,9 @@ type Use struct {
 	// unknown one.
 	Networks         string `json:"networks,omitempty"`
 	NetworksComplete bool   `json:"networks_complete,omitempty"`
+	// RefusedNetworks takes the place of Networks in an entry with a Code. Older engines ignore it: they
+	// would take Networks for those of accepted uses.
+	RefusedNetworks string `json:"refused_networks,omitempty"`
 }
 
 // ReportAnswer is the answer to a Report that the engine took.

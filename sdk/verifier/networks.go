@@ -106,8 +106,8 @@ func (u *usage) noteNetwork(key *record.Record, version *record.Version, of reco
 	u.put(useKey{key: key.KeyID, version: version.Number}, use{last: u.v.now()}, of)
 }
 
-// networkList has the networks of the accepted uses of one version from one source. A zero one
-// stands for all that are unknown.
+// networkList has the networks of the uses of one version from one source: the accepted ones, or those
+// refused with one code. A zero one stands for all that are unknown.
 type networkList []record.Network
 
 func (l *networkList) add(of record.Network) {

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier"
 )
 
@@ -89,6 +90,39 @@ func TestACloudWithManyNetworksIsIncomplete(t *testing.T) {
 				if entry.Count != 200 || strings.Count(entry.Networks, ",") != 7 || entry.NetworksComplete {
 					t.Errorf("the report has %+v", entry)
 				}
+			}
+		}
+	})
+}
+
+// TestNetworksOfRefusedUsesAreReportedApart checks that they have the same limits as those of accepted uses,
+// and are never in the field that released engines take for accepted uses.
+func TestNetworksOfRefusedUsesAreReportedApart(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		for wanted, networks := range map[string]int{"masked": 8, "off": 0, "": 0} {
+			e := newEngine()
+			e.spoilSync = func(a *verifier.SyncAnswer) { a.ClientNetworks = wanted }
+			id, apiKey := e.key(t)
+			v := start(t, e)
+			synctest.Wait()
+			v.accepts(apiKey, verifier.Check{SourceIP: netip.MustParseAddr("203.0.113.7")})
+			v.refuses(record.CodeInsufficientScope, apiKey, verifier.Check{Scopes: []string{"admin"}, SourceIP: netip.MustParseAddr("203.0.113.7")})
+			e.revoke(id)
+			time.Sleep(2 * time.Second)
+			for i := range 20 {
+				v.refuses(record.CodeRevoked, apiKey, verifier.Check{SourceIP: netip.AddrFrom4([4]byte{10, 0, byte(i), 1})})
+			}
+			v.stop()
+			got := map[record.Code]verifier.Use{}
+			for _, r := range e.reports {
+				for _, entry := range r.Entries {
+					got[entry.Code] = entry
+				}
+			}
+			accepted, scope, revoked := got[""], got[record.CodeInsufficientScope], got[record.CodeRevoked]
+			if len(got) != 3 || accepted.RefusedNetworks+scope.Networks+revoked.Networks != "" || scope.RefusedNetworks != accepted.Networks ||
+				scope.NetworksComplete != (networks > 0) || strings.Count(revoked.RefusedNetworks, "/24") != networks || revoked.NetworksComplete {
+				t.Errorf("with client_networks=%q the reports have %+v", wanted, got)
 			}
 		}
 	})

@@ -88,6 +88,8 @@ func entriesOf(pending map[useKey]use, f *feedState, collected mono, complete bo
 			e := Use{KeyID: k.key, Version: k.version, Source: k.source, Count: min(p.count, maxCount), Refused: min(p.refused, maxCount), LastUsed: last, Code: k.code}
 			if k.code == "" {
 				e.Networks, e.NetworksComplete = p.networks.report(f.clientNetworks == networksMasked, complete)
+			} else if p.refused > 0 {
+				e.RefusedNetworks, e.NetworksComplete = p.networks.report(f.clientNetworks == networksMasked, true)
 			}
 			p.count -= e.Count
 			p.refused -= e.Refused

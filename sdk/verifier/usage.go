@@ -190,7 +190,7 @@ func (v *Verifier) AddUses(keyID string, version int, source string, n uint64) {
 // that of the Config, and so are those beyond maxSources. If pending is full, the uses
 // are added to a less exact count that exists already: without the code, then without
 // the source, then without both. If there is none, they are lost. from has the network of
-// accepted uses, unless that is noted apart from them. The caller holds u.mu.
+// the uses, unless that is noted apart from them. The caller holds u.mu.
 func (u *usage) put(k useKey, more use, from ...record.Network) {
 	u.counted.Add(more.count)
 	k.source = cmp.Or(k.source, u.v.config.Source)
@@ -225,7 +225,7 @@ func (u *usage) put(k useKey, more use, from ...record.Network) {
 	p.refused += more.refused
 	u.unreported += more.count + more.refused
 	p.last = max(p.last, more.last)
-	if more.refused == 0 {
+	if more.refused == 0 || k.code != "" { // without a code, the networks are those of accepted uses
 		for _, of := range from {
 			p.networks.add(of)
 		}

@@ -291,7 +291,7 @@ func (v *Verifier) judge(ctx context.Context, f *question, version *record.Versi
 		}
 	}
 	v.stats.code(early.Code)
-	v.usage.add(useKey{key: f.record.KeyID, version: version.Number, source: p.source, code: early.Code}, now, 0, 1, 0)
+	v.usage.add(useKey{key: f.record.KeyID, version: version.Number, source: p.source, code: early.Code}, now, 0, 1, v.feed.Load().networkOf(p.query.SourceIP))
 	return Result{
 		Verdict: Refused, Code: early.Code, State: early.State, Scopes: early.Scopes, Key: f.record, Version: version,
 	}, nil

@@ -296,6 +296,9 @@ func (i *Incident) quiet(now time.Time) (bool, string) {
 		if i.Tried.Source != "" {
 			tried += " from " + i.Tried.Source
 		}
+		if i.Tried.Networks != "" {
+			tried += ", by a client in " + i.Tried.Networks
+		}
 	}
 	if until := i.quietFrom().Add(i.QuietPeriod); now.Before(until) {
 		return false, fmt.Sprintf("%s; passes at %s %s", tried, stamp(until), unless)

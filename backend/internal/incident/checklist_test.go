@@ -61,7 +61,7 @@ func TestChecklist(t *testing.T) {
 		"quiet for a while":          {nil, 59 * time.Minute, nil, ItemQuiet, Open, "passes at 2026-01-05T01:00:00Z if that stays so"},
 		"quiet":                      {nil, time.Hour, nil, ItemQuiet, Passed, "no request has used"},
 		"not ended yet":              {endsAfterAnHour(0), 0, nil, ItemQuiet, Open, "still accepted; passes at 2026-01-05T02:00:00Z"},
-		"tried again":                {func(i *Incident) { i.Tried = Tried{t0.Add(time.Hour), "acme", "gw-1", 3} }, 90 * time.Minute, nil, ItemQuiet, Open, "acme was tried last at 2026-01-05T01:00:00Z from gw-1; passes at 2026-01-05T02:00:00Z"},
+		"tried again":                {func(i *Incident) { i.Tried = Tried{t0.Add(time.Hour), "acme", "gw-1", 3, ""} }, 90 * time.Minute, nil, ItemQuiet, Open, "acme was tried last at 2026-01-05T01:00:00Z from gw-1; passes at 2026-01-05T02:00:00Z"},
 		"undecided":                  {func(i *Incident) { i.Mode = Decide }, time.Hour, nil, ItemQuiet, Open, "nothing has been decided"},
 	} {
 		i := done()
@@ -83,7 +83,7 @@ func TestItemsTellWhenTheyPassed(t *testing.T) {
 	at := func(hours time.Duration) time.Time { return t0.Add(hours * time.Hour) }
 	i := done()
 	i.Counts.Told, i.Counts.Adopted, i.ToldTime, i.AdoptedTime = 2, 2, at(2), at(3)
-	i.Work.Ends, i.Tried = at(1), Tried{at(4), "acme", "gw-1", 3}
+	i.Work.Ends, i.Tried = at(1), Tried{at(4), "acme", "gw-1", 3, ""}
 	now := at(48)
 	want := map[Item]time.Time{ItemEnded: at(1), ItemEdge: now, ItemTold: at(2), ItemAdopted: at(3), ItemQuiet: at(5)}
 	for round := range 2 {

@@ -213,6 +213,8 @@ type Tried struct {
 	Key    string    `json:"key,omitempty"`
 	Source string    `json:"source,omitempty"`
 	Count  uint64    `json:"count,omitempty"`
+	// Networks are the known client networks of the last use, or of the uses that were reported with it.
+	Networks string `json:"networks,omitempty"`
 }
 
 // Target is a key that an incident is about. If Versions is nil, all are affected that were

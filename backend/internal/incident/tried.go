@@ -6,10 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
+	keyrecord "github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
 // join adds the uses in other to t.
@@ -22,12 +24,12 @@ func (t *Tried) join(other Tried) {
 }
 
 // Tried counts refused uses of a version for each incident that is about it. source is the name of
-// the source as people see it.
-func (r *Records) Tried(k *keyring.Key, v *keyring.Version, at time.Time, source string, uses uint64) {
+// the source as people see it, and from has the networks of the clients, zero for an unknown one.
+func (r *Records) Tried(k *keyring.Key, v *keyring.Version, at time.Time, source string, from []keyrecord.Network, uses uint64) {
 	if end := v.EndedAt(at); end.IsZero() || at.Before(end) {
 		return
 	}
-	now := Tried{Time: at.UTC(), Key: k.NameOrID(), Source: shorten(source, maxActor), Count: uses}
+	now := Tried{Time: at.UTC(), Key: k.NameOrID(), Source: shorten(source, maxActor), Count: uses, Networks: networkNames(from)}
 	r.tallies.mu.Lock()
 	defer r.tallies.mu.Unlock()
 	for _, m := range k.Jobs {
@@ -38,6 +40,18 @@ func (r *Records) Tried(k *keyring.Key, v *keyring.Version, at time.Time, source
 	if len(k.Jobs) == 0 && !k.Deleted.IsZero() && v.Incident != "" { // deleted at commit 433cc90
 		r.tallies.of(v.Incident).tried.join(now)
 	}
+}
+
+// networkNames lists the known networks, at most as many as a verifier reports at once.
+func networkNames(from []keyrecord.Network) string {
+	const most = 8
+	var known []string
+	for _, of := range from {
+		if of != 0 && len(known) < most {
+			known = append(known, of.String())
+		}
+	}
+	return strings.Join(known, ", ")
 }
 
 // Extended tells each incident about v until when that is accepted from now on, before k is stored

@@ -132,7 +132,7 @@ func (t *Tracker) addLive(keyID string, use map[int]Version, now time.Time) {
 	}
 	for number, sources := range s.orphans[keyID] {
 		for name, a := range sources {
-			add(number, name, Source{Count: a.Count, Refused: a.Refused, Stale: a.Stale, LastUsed: a.LastUsed, accepted: a.Accepted, Hours: page.Slots(a.Hours), Codes: a.Codes.ByCode(), Networks: a.Networks})
+			add(number, name, Source{Count: a.Count, Refused: a.Refused, Stale: a.Stale, LastUsed: a.LastUsed, accepted: a.Accepted, Hours: page.Slots(a.Hours), Codes: a.Codes.ByCode(), Networks: a.Networks, RefusedFrom: a.RefusedFrom})
 		}
 	}
 	r, ok := s.keys.Peek(keyID)
@@ -143,7 +143,7 @@ func (t *Tracker) addLive(keyID string, use map[int]Version, now time.Time) {
 		for name, src := range v.sources {
 			add(number, name, Source{
 				Count: src.unflushed.Count, Refused: src.unflushed.Refused, Stale: src.unflushed.Stale, LastUsed: src.LastUsed, accepted: src.accepted,
-				Codes: src.unflushed.Codes.ByCode(), Networks: src.unflushed.Networks, Hours: page.Slots(src.unflushed.Hours), Minutes: page.Slots(src.minutes.From(now.Unix()/60 - 59)),
+				Codes: src.unflushed.Codes.ByCode(), Networks: src.unflushed.Networks, RefusedFrom: src.unflushed.RefusedFrom, Hours: page.Slots(src.unflushed.Hours), Minutes: page.Slots(src.minutes.From(now.Unix()/60 - 59)),
 			})
 		}
 	}

@@ -151,7 +151,7 @@ func (l *snapshot) use(i int) (use map[int]Version, dropped int, err error) {
 		for number, sources := range k.Versions {
 			v := of(number)
 			for name, s := range sources {
-				v.add(name, Source{Count: s.Count, Refused: s.Refused, Stale: s.Stale, LastUsed: s.LastTime(), accepted: s.Accepted(), Hours: page.Slots(s.Hours), Codes: s.Codes.ByCode(), Networks: s.AllNetworks()})
+				v.add(name, Source{Count: s.Count, Refused: s.Refused, Stale: s.Stale, LastUsed: s.LastTime(), accepted: s.Accepted(), Hours: page.Slots(s.Hours), Codes: s.Codes.ByCode(), Networks: s.AllNetworks(), RefusedFrom: s.AllRefusedFrom()})
 			}
 			use[number] = v
 		}

@@ -140,9 +140,9 @@ type Counts struct {
 	Stale uint64
 	// Code is the reason for the refused uses.
 	Code Code
-	// Networks are the client networks of the accepted uses, zero for uses whose network is
-	// unknown.
-	Networks []keyrecord.Network
+	// Networks are the client networks of the accepted uses, and RefusedFrom those of the refused ones;
+	// zero for uses whose network is unknown.
+	Networks, RefusedFrom []keyrecord.Network
 }
 
 // New returns an empty Tracker that knows of no use before now.
@@ -251,6 +251,9 @@ func (src *Source) add(now time.Time, n Counts) {
 	src.unflushed.Codes.Add(n.Code, n.Refused, now.UnixMilli())
 	for _, of := range n.Networks {
 		src.unflushed.Networks.Note(of, now)
+	}
+	for _, of := range n.RefusedFrom {
+		src.unflushed.RefusedFrom.Note(of, now)
 	}
 	if n.Accepted > 0 {
 		src.accepted.Add(page.AcceptedAt(now))

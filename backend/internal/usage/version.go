@@ -48,8 +48,9 @@ type Source struct {
 	Minutes map[string]uint64
 	Hours   map[string]uint64
 
-	// Networks are the client networks of the accepted uses. Only a Store fills them.
-	Networks Networks
+	// Networks are the client networks of the accepted uses, RefusedFrom those of the refused ones. Only a
+	// Store fills them.
+	Networks, RefusedFrom Networks
 
 	accepted page.Accepted
 	// saved is set once storage knows that the version was accepted from this source.
@@ -75,6 +76,7 @@ func (v *Version) add(name string, s Source) {
 	old.Minutes = addSlots(old.Minutes, s.Minutes)
 	old.Codes = addCodes(old.Codes, s.Codes)
 	old.Networks = old.Networks.Plus(s.Networks)
+	old.RefusedFrom = old.RefusedFrom.Plus(s.RefusedFrom)
 	v.Sources[name] = old
 }
 

@@ -22,8 +22,8 @@ type Tally struct {
 	// Hours has the accepted uses by hour, Codes the refused ones by code.
 	Hours Series
 	Codes Refusals
-	// Networks are those of the accepted uses.
-	Networks Networks
+	// Networks are those of the accepted uses, RefusedFrom those of the refused ones.
+	Networks, RefusedFrom Networks
 }
 
 // Add adds what was counted of a version from a source.
@@ -40,6 +40,7 @@ func (d Delta) Add(number int, name string, a Addition) {
 	sum.Accepted.Add(a.Accepted)
 	sum.Codes.addAll(a.Codes)
 	sum.Networks = sum.Networks.Plus(a.Networks)
+	sum.RefusedFrom = sum.RefusedFrom.Plus(a.RefusedFrom)
 	if a.LastUsed.After(sum.LastUsed) {
 		sum.LastUsed = a.LastUsed
 	}

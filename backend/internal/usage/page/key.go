@@ -41,6 +41,8 @@ type Source struct {
 	Codes Refusals `json:"o,omitempty"`
 	// Networks are those of the accepted uses. See AllNetworks.
 	Networks Networks `json:"n,omitempty"`
+	// RefusedFrom are those of the refused uses. See AllRefusedFrom.
+	RefusedFrom Networks `json:"w,omitempty"`
 	// FirstAccepted and LastAccepted are in milliseconds, as LastUsed is. Older plugins drop them. See Accepted.
 	FirstAccepted int64 `json:"f,omitempty"`
 	LastAccepted  int64 `json:"a,omitempty"`

@@ -14,14 +14,14 @@ import (
 
 const (
 	// maxNetworks bounds the networks of one version and source, and maxKeyNetworks those of
-	// a key. Those that were used longest ago make room.
+	// a key, for accepted and for refused uses each. Those that were used longest ago make room.
 	maxNetworks    = 8
 	maxKeyNetworks = 64
 	// lastMinute is the highest minute that a page can have.
 	lastMinute = lastSlot >> 3
 )
 
-// Networks are the client networks from which a version was accepted from one source, in no
+// Networks are the client networks from which a version was accepted, or refused, at one source, in no
 // order. All that are not known, because a use had no address or because a network had to make
 // room, are one entry with the zero Network and their last use.
 type Networks []network
@@ -247,11 +247,16 @@ func (n Networks) size() int {
 
 // AllNetworks returns the networks of all accepted uses of the source. An older plugin stored
 // none: then they are unknown until the last use.
-func (s *Source) AllNetworks() Networks {
-	if s.Count > 0 && len(s.Networks) == 0 {
+func (s *Source) AllNetworks() Networks { return s.orUnknown(s.Networks, s.Count) }
+
+// AllRefusedFrom is AllNetworks for the refused uses.
+func (s *Source) AllRefusedFrom() Networks { return s.orUnknown(s.RefusedFrom, s.Refused) }
+
+func (s *Source) orUnknown(n Networks, uses uint64) Networks {
+	if uses > 0 && len(n) == 0 {
 		return Networks(nil).Plus(Networks{{last: s.LastUsed / 60_000}})
 	}
-	return s.Networks
+	return n
 }
 
 // KeepNetworks keeps the networks of a key until a time, whatever usage_retention is: the end of
@@ -285,22 +290,29 @@ func (k *Key) usedSince(one network) bool {
 
 // dropNetworks drops the networks that were last used before o, unless the key is in an
 // overlap, and those beyond maxKeyNetworks. It reports whether there were any.
-func (k *Key) dropNetworks(o Oldest) (dropped bool) {
+func (k *Key) dropNetworks(o Oldest) bool {
+	accepted := k.dropNetworksOf(o, func(s *Source) *Networks { return &s.Networks }, k.usedSince)
+	return k.dropNetworksOf(o, func(s *Source) *Networks { return &s.RefusedFrom }, func(network) bool { return false }) || accepted
+}
+
+// dropNetworksOf is dropNetworks for one list of each source. See dropBefore for moved.
+func (k *Key) dropNetworksOf(o Oldest, list func(*Source) *Networks, moved func(network) bool) (dropped bool) {
 	total := 0
 	for _, sources := range k.Versions {
 		for _, s := range sources {
-			if o.now > k.Overlap && s.Networks.dropBefore(o.Hours*60, k.usedSince) {
+			if o.now > k.Overlap && list(s).dropBefore(o.Hours*60, moved) {
 				dropped = true
 			}
-			total += s.Networks.known()
+			total += list(s).known()
 		}
 	}
 	for ; total > maxKeyNetworks; total-- {
 		var from *Networks
 		for _, sources := range k.Versions {
 			for _, s := range sources {
-				if i := s.Networks.oldest(); i >= 0 && (from == nil || s.Networks[i].last < (*from)[from.oldest()].last) {
-					from = &s.Networks
+				n := list(s)
+				if i := n.oldest(); i >= 0 && (from == nil || (*n)[i].last < (*from)[from.oldest()].last) {
+					from = n
 				}
 			}
 		}

@@ -220,6 +220,7 @@ func (p *Page) Add(keyID string, d Delta, o Oldest) {
 				stored[name] = s
 			}
 			s.Networks = s.AllNetworks().Plus(add.Networks)
+			s.RefusedFrom = s.AllRefusedFrom().Plus(add.RefusedFrom)
 			accepted := s.Accepted()
 			accepted.Add(add.Accepted)
 			s.Count += add.Count

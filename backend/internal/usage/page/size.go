@@ -50,7 +50,7 @@ func (s *Source) sizeFrom(first int64) int {
 			last += field + digits(uint64(t)) //nolint:gosec // the same
 		}
 	}
-	return 16 + 6*field + s.Networks.size() + digits(s.Count) + digits(s.Refused) + digits(s.Stale) + last + s.Hours.From(first).size() + s.Codes.size()
+	return 16 + 6*field + s.Networks.size() + s.RefusedFrom.size() + digits(s.Count) + digits(s.Refused) + digits(s.Stale) + last + s.Hours.From(first).size() + s.Codes.size()
 }
 
 // digits returns how many digits a number has, or one more.
