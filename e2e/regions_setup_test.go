@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -153,6 +154,10 @@ func startTraffic(t testing.TB, regions []*region, gateways []*regionalGateway) 
 	var running sync.WaitGroup
 	var sent, refused atomic.Int64
 	var rounds []*atomic.Int64
+	pause := 2 * time.Millisecond
+	if os.Getenv("REGION_OUTAGE") != "" {
+		pause *= 10 // the long test has time
+	}
 	for _, g := range gateways {
 		for _, r := range regions {
 			done := &atomic.Int64{}
@@ -164,7 +169,7 @@ func startTraffic(t testing.TB, regions []*region, gateways []*regionalGateway) 
 						if status, err := g.askDirectly(*r.keys[i].Load()); status != http.StatusOK && refused.Add(1) <= 5 {
 							t.Errorf("%s is answered %d, %v", r.customer(i), status, err)
 						}
-						time.Sleep(2 * time.Millisecond)
+						time.Sleep(pause)
 					}
 				}
 			})
