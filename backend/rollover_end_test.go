@@ -91,7 +91,7 @@ func TestAVisitWithAnOldKeyIsNoRefusedClient(t *testing.T) {
 	t.Parallel()
 	m, v1, v2 := rolling(t, object{"overlap_period": "1h", "self_rotation": true})
 	m.use(v2, "us")
-	m.pass(62 * time.Minute)
+	m.pass(70 * time.Minute)
 	for _, path := range []string{rotateSelfPattern, lookupSelfPattern} {
 		m.refused(http.StatusBadRequest, logical.UpdateOperation, path, object{fieldAPIKey: v1})
 	}
@@ -99,7 +99,7 @@ func TestAVisitWithAnOldKeyIsNoRefusedClient(t *testing.T) {
 		t.Errorf("it is %s", got)
 	}
 	m.wantTold("rollover.", "rollover.completed")
-	m.wantTold("version.stale", "version.stale_use")
+	m.wantTold("version.stale", "version.stale_use version.stale_use") // the alarm, once for each path
 }
 
 // TestAPastedKeyIsIdentifiedAsItWasSent has a key with the word of its header, and one that was cut off.
@@ -113,4 +113,44 @@ func TestAPastedKeyIsIdentifiedAsItWasSent(t *testing.T) {
 			t.Errorf("identify answers %v, want %s", id, want)
 		}
 	}
+}
+
+// TestARefusalMakesNoNightlyJobLessUrgent has a job behind the same source as a client that has moved. Only its
+// network tells them apart.
+func TestARefusalMakesNoNightlyJobLessUrgent(t *testing.T) {
+	t.Parallel()
+	for after, want := range map[time.Duration]string{time.Hour: "<nil> known", 4 * time.Hour: "now now"} {
+		m := newMount(t)
+		m.role(object{"overlap_period": "5h"})
+		v1 := m.key("acme", nil)
+		v2 := m.rotate("acme", nil)
+		use := func(token, address string) {
+			m.clock.Advance(time.Minute)
+			m.write("verify", object{fieldAPIKey: token, fieldSource: "eu", fieldSourceIP: address})
+		}
+		use(v2, "203.0.113.7")
+		m.clock.Advance(after)
+		use(v1, "192.0.2.7")
+		m.clock.Advance(5 * time.Hour)
+		use(v2, "203.0.113.7")
+		before := m.read("rollovers/acme")["attention"]
+		use(v1, "192.0.2.7")
+		if got := fmt.Sprint(before, " ", aMap(t, list(t, m.read("refusals")["keys"])[0])["attention"]); got != want {
+			t.Errorf("the job came %s after the other had moved: %s, want %s", after, got, want)
+		}
+	}
+}
+
+// TestARotationThatWaitsIsCountedUntilItRuns checks the gauge of the alert, hours after the event.
+func TestARotationThatWaitsIsCountedUntilItRuns(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.role(object{"overlap_period": "1h", "rotation_period": "2h", "max_accepted_versions": 2})
+	m.key("acme", nil)
+	m.rotate("acme", object{"overlap_period": "10h"})
+	m.pass(5 * time.Hour)
+	m.shows("apikeys_rotations_blocked 1")
+	m.write("retire/acme", object{"force": true})
+	m.pass(2 * time.Minute)
+	m.shows("apikeys_rotations_blocked 0")
 }

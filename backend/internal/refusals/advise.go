@@ -91,7 +91,7 @@ func (s *Subject) deliver(a Advice) Advice {
 	current, has := s.current()
 	mark, leaked := s.Suspects.Leaked(&current)
 	switch {
-	case !has && !s.hasLapsed():
+	case s.isLeftWithout():
 		a.Cause, a.Attention, a.Help = Closed, Known, Rotate
 	case !has:
 		a.Help = Rotate
@@ -128,8 +128,11 @@ func (s *Subject) current() (keyring.Version, bool) {
 	return v, has && v.AcceptedAt(s.Key.Now(s.Now))
 }
 
-// hasLapsed reports whether only time has ended the version that was active last.
-func (s *Subject) hasLapsed() bool {
+// isLeftWithout reports whether a person or a leak has left the key without a current version.
+func (s *Subject) isLeftWithout() bool {
+	if _, has := s.current(); has {
+		return false
+	}
 	var last keyring.Version
 	for _, v := range s.Key.Versions {
 		if !v.ActivatedTime.IsZero() && !v.ActivatedTime.Before(last.ActivatedTime) {
@@ -137,7 +140,7 @@ func (s *Subject) hasLapsed() bool {
 		}
 	}
 	_, leaked := s.Suspects.Leaked(&last)
-	return last.Lapsed() && !leaked
+	return !last.Lapsed() || leaked
 }
 
 // unusedCode returns when the hand-over code of the key was made, if that was within a day, and it can still

@@ -121,8 +121,8 @@ func (s *Subject) Judge(r Refusal) Verdict {
 			return v
 		}
 	}
-	if code, by := s.closedBy(); by != nil { // no version would help its client
-		if r.Count > 0 && v.Reason != record.CodeCompromised && v.Reason != record.CodeRevoked {
+	if code, by := s.closedBy(); by != nil || s.isLeftWithout() { // on purpose, no request is accepted
+		if by != nil && r.Count > 0 && v.Reason != record.CodeCompromised && v.Reason != record.CodeRevoked {
 			v.Reason, v.By, v.Unsure = code, by, false
 		}
 		s.advise(&v, 0)
@@ -132,7 +132,7 @@ func (s *Subject) Judge(r Refusal) Verdict {
 	for _, used := range s.Use {
 		accepted = clock.Later(accepted, used.Used())
 	}
-	s.advise(&v, leftBehind.when(source.LeftBehind())|unshared.when(!source.Shared(r.Last))|
+	s.advise(&v, leftBehind.when(source.LeftBehind())|unshared.when(!source.Shared(r.Last) || source.HasLateNetwork(s.Now))|
 		cutOff.when(r.Last.Sub(r.First) >= cutOffAfter && !r.First.IsZero() && !accepted.After(r.First)))
 	return v
 }

@@ -209,7 +209,7 @@ func (j *judge) findLaggards() {
 		}
 		report.refused = report.refused || refused
 		report.aboutToFail = report.aboutToFail || over && s.LeftBehind() && j.r.Ended.Sub(s.Old.LastUsed) < Recent
-		report.unproven = report.unproven || s.LeftBehind() || len(s.networksBehind(j.onNew, j.now.Add(-day))) > 0
+		report.unproven = report.unproven || !s.isProven(j.onNew, j.now.Add(-day))
 		inTurn := !over && s.Old.LastUsed.After(s.New.FirstUsed) && j.now.Sub(s.Old.LastUsed) < lately
 		l := Laggard{Source: s.Name, LastUsed: s.Old.LastUsed, Recently: s.Old.Recently, counts: true}
 		complete, began := s.New.Networks.CompleteSince(j.r.Promoted), clock.Later(s.New.FirstUsed, j.r.Promoted)

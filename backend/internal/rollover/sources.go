@@ -51,6 +51,27 @@ func (s *Source) Shared(refused time.Time) bool {
 	return s.New.Total > 0 && !s.Moved(refused) && !s.LeftBehind()
 }
 
+// HasLateNetwork reports whether a network of the source has used the old version last, within Nightly, and
+// too long after the first use of a newer one to be an instance that was being replaced.
+func (s *Source) HasLateNetwork(now time.Time) bool {
+	onNew := map[record.Network]time.Time{}
+	for _, c := range s.New.Networks.Clients() {
+		onNew[c.Network] = c.Last
+	}
+	since := clock.Later(s.New.FirstUsed.Add(changeover), now.Add(-Nightly))
+	return s.New.Networks.CompleteSince(since) && len(s.networksBehind(onNew, since)) > 0
+}
+
+// isProven reports whether the source, and each network that used the old version after since, was accepted with
+// a newer one after that. Networks are known to the minute: if one used both in its last minute, only the times of
+// the source can tell, and only if nobody else has come since.
+func (s *Source) isProven(onNew map[record.Network]time.Time, since time.Time) bool {
+	return !s.LeftBehind() && !slices.ContainsFunc(s.Old.Networks.Clients(), func(c usage.Client) bool {
+		moved := onNew[c.Network]
+		return c.Last.After(since) && (c.Last.After(moved) || c.Last.Equal(moved) && s.New.LastUsed.Sub(moved) >= time.Minute)
+	})
+}
+
 // networksBehind returns the networks whose last use was with the old version, and after since. onNew has
 // the last use of a newer version by network, from any source.
 func (s *Source) networksBehind(onNew map[record.Network]time.Time, since time.Time) []usage.Client {

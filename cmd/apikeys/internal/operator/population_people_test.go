@@ -39,9 +39,16 @@ type client struct {
 	// last is when it came last, answer what it was told then, and refusals when its version was refused as retired.
 	last     time.Time
 	answer   string
-	refusals map[int][]time.Time
+	refusals map[int][]staleUse
 	// exchanged is the version that a thief has got at rotate-self.
 	exchanged int
+}
+
+// staleUse is a request with a retired version. accepted is the last one before it that was, and hidden is set if
+// the client could not be told from others of its source.
+type staleUse struct {
+	at, accepted time.Time
+	hidden       bool
 }
 
 func (p *population) addClient(changes string) *client {
@@ -49,7 +56,7 @@ func (p *population) addClient(changes string) *client {
 		name: fmt.Sprint("client ", len(p.clients)), changes: changes, source: pick(p, "eu", "eu", "us", "ap"), network: 10 * len(p.clients),
 		every: pick(p, 1, stepsPerHour, stepsPerHour, 24*stepsPerHour, 7*24*stepsPerHour), off: pick(p, historySteps, historySteps, historySteps, p.rng.IntN(historySteps)),
 		writes: p.rng.IntN(6) == 0, truncates: p.rng.IntN(8) == 0, holds: 1, seen: 1,
-		accepted: map[int]time.Time{}, first: map[int]time.Time{}, refusals: map[int][]time.Time{},
+		accepted: map[int]time.Time{}, first: map[int]time.Time{}, refusals: map[int][]staleUse{},
 	}
 	c.phase = p.rng.IntN(c.every)
 	p.clients = append(p.clients, c)
@@ -141,7 +148,7 @@ func (c *client) use(p *population, version, network int) {
 			c.first[version] = now
 		}
 	case "RETIRED":
-		c.refusals[version] = append(c.refusals[version], now)
+		c.refusals[version] = append(c.refusals[version], staleUse{now, c.accepted[version], p.hiddenBy(c, version) != ""})
 	}
 }
 
@@ -171,7 +178,7 @@ func (c *client) visit(p *population) {
 	if token := p.tokens[c.holds]; c.truncates {
 		c.verify(p, token[:len(token)-3], "read", c.network)
 	}
-	if (c.changes == bySDK || p.visits) && c.former > 0 && p.verdict(c.former, c) != "VALID" {
+	if (c.changes == bySDK || p.visits) && c.former > 0 && p.now%stepsPerHour == c.phase%stepsPerHour && p.verdict(c.former, c) != "VALID" {
 		p.send(http.MethodPost, "rotate-self", p.request(p.tokens[c.former], c.network))
 		p.send(http.MethodPost, "lookup-self", p.request(p.tokens[c.former], c.network))
 	}

@@ -80,11 +80,15 @@ func noFalseCalm(p *population, l *look) {
 		at, _ := time.Parse(time.RFC3339, reply{Data: event}.text("time"))
 		for _, c := range p.customers() {
 			version := reply{Data: event}.number("version")
-			switch {
-			case event["type"] != "rollover.completed" || !slices.ContainsFunc(c.refusals[version], func(t time.Time) bool { return t.After(at) && t.Sub(at) < day }):
-			case c.changes == goesBack || c.accepted[version].IsZero():
-				p.unseen["a client puts an old key back after completed"] = true
-			case p.hiddenBy(c, version) != "" && (!p.networks || at.Sub(c.accepted[version]) > day):
+			i := slices.IndexFunc(c.refusals[version], func(r staleUse) bool { return r.at.After(at) && r.at.Sub(at) < day })
+			if event["type"] != "rollover.completed" || i < 0 {
+				continue
+			}
+			switch refused := c.refusals[version][i]; {
+			case refused.accepted.After(at): // somebody has extended it since
+			case c.changes == goesBack || refused.accepted.IsZero():
+				p.unseen["completed, and a client puts an old key back, or comes with it for the first time"] = true
+			case refused.hidden && (!p.networks || at.Sub(refused.accepted) > day-time.Minute):
 				p.unseen["completed, and a client that shares its source has no network, or has not come for a day"] = true
 			default:
 				p.fail("no false calm", "the rollover from version %d has completed at %s, and %s is refused within a day", version, at, c.name)
@@ -162,7 +166,7 @@ func noFalseAlarm(p *population, l *look) {
 // refusedBesideAnother reports whether a client was refused within a day, after its source had used a newer version.
 func (p *population) refusedBesideAnother(c *client) bool {
 	for version, all := range c.refusals {
-		if last, first := all[len(all)-1], p.firstNewer(c.source, version); time.Since(last) < day && !first.IsZero() && first.Before(last) {
+		if last, first := all[len(all)-1].at, p.firstNewer(c.source, version); time.Since(last) < day && !first.IsZero() && first.Before(last) {
 			return true
 		}
 	}
