@@ -311,8 +311,8 @@ func commits(w *world, sc scenario, id string) []string {
 	states := []string{state(w.stored(clientID(w, id)))}
 	w.faulty.After(func(op storetest.Op) {
 		if op.Kind.Write() {
-			if s := state(w.stored(clientID(w, id))); s != states[len(states)-1] {
-				states = append(states, s)
+			if k := w.stored(clientID(w, id)); state(k) != states[len(states)-1] {
+				states = append(states, state(withUnknownUse(k)), state(k))
 			}
 		}
 	})
@@ -322,6 +322,23 @@ func commits(w *world, sc scenario, id string) []string {
 	w.faulty.After(nil)
 	w.check()
 	return states
+}
+
+// withUnknownUse returns k as its last commit is if the use of the key cannot be read. That delays no end
+// of a version, but then its rollover has not completed yet.
+func withUnknownUse(k *keyring.Key) *keyring.Key {
+	if k == nil || len(k.History) == 0 || k.History[len(k.History)-1].Type != keyring.EventRolloverCompleted {
+		return k
+	}
+	c, last := k.Clone(), k.History[len(k.History)-1]
+	c.History, c.EventSeq = c.History[:len(c.History)-1], c.EventSeq-1
+	c.Owed = slices.DeleteFunc(c.Owed, func(e keyring.Event) bool { return e.Seq == last.Seq })
+	for i := range c.Versions {
+		if c.Versions[i].Number == last.Version {
+			c.Versions[i].JudgedAtPercent = 100
+		}
+	}
+	return c
 }
 
 // clientID returns the id of the key that a scenario is about, even if the operation has

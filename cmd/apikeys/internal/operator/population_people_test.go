@@ -322,12 +322,16 @@ func (p *population) leak(version int) {
 			}
 		}
 	}
+	before := p.active()
 	answer := p.write(fmt.Sprintf("incidents/leak-%d-%d", p.now, len(p.taken)), body)
 	p.say("an incident with mode %s, by name %t, up to version %d: %v", body["mode"], body["keys"] != nil, version, answer.Errors)
 	if answer.Errors != nil {
 		return
 	}
 	active := p.active()
+	if active != before { // a leak of the active version makes its link void
+		p.code = ""
+	}
 	for number := 1; number <= version; number++ {
 		p.taken[number] = p.taken[number] || number == version || number != active
 	}
