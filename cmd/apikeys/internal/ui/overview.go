@@ -48,7 +48,7 @@ type finding struct {
 var urgencies = map[advice.Urgency]string{advice.Urgent: "Now", advice.Soon: "Soon", advice.Someday: "When you have time", advice.Known: "Good to know"}
 
 // causes has the titles of cards with several findings.
-var causes = map[string]string{
+var causes = map[string]string{ //nolint:gosec // titles, not secrets
 	"lapsed": "Refused with a version whose overlap is over", "ended": "Refused with a version that a person has ended",
 	"leaked": "Refused with a version that may have leaked", "closed": "Disabled or expired", "limits": "Refused for an address or a scope",
 	"wrong_secret": "Refused for a wrong secret, or without a reported reason", "doubtful": "Replaced from an unknown network",
