@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"encoding/base64"
 	"fmt"
 	"os"
 	"os/exec"
@@ -89,12 +90,13 @@ func TestTheCommandsForPeople(t *testing.T) {
 
 	// A log with keys of two customers was public.
 	log := filepath.Join(t.TempDir(), "access.log")
-	leaked := m.rotate("partner-1-sohne")
-	if err := os.WriteFile(log, []byte("GET /?key="+leaked+" 200\n"), 0o600); err != nil {
+	leaked, basic := m.rotate("partner-1-sohne"), base64.StdEncoding.EncodeToString([]byte("acme:"+imported[1]))
+	if err := os.WriteFile(log, []byte("GET /?key="+leaked+" 200\nAuthorization: Basic "+basic), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	says(0, "", "passed", "incident", "open", "-id=log", "-from="+log, "-reason=a public log", "-yes")
 	m.rejects("COMPROMISED", leaked)
+	m.rejects("COMPROMISED", imported[1])
 	says(0, "", "a public log", "incident", "show", "log")
 	says(0, imported[2]+"\n", "partner-2-sohne", "incident", "open", "-id=paste", "-yes")
 	m.rejects("COMPROMISED", imported[2])
