@@ -24,6 +24,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -64,6 +65,8 @@ type Backend struct {
 	// machine do.
 	resolver webhook.Resolver
 	dial     func(ctx context.Context, network, address string) (net.Conn, error)
+	// site is that of this server, see siteVariable.
+	site string
 	// pause waits for real time to pass, whatever the clock shows.
 	pause func(ctx context.Context, d time.Duration)
 
@@ -102,7 +105,7 @@ func newBackend(ctx context.Context, conf *logical.BackendConfig, c clock.Clock,
 		return nil, errors.New("the engine needs a configuration")
 	}
 	counts := metrics.New(c, version.Version, version.Commit)
-	b := &Backend{clock: c, rand: random, pause: sleep, misses: newMissLimiter(c, missRate, missBurst), metrics: counts, count: counts.Count}
+	b := &Backend{clock: c, rand: random, site: os.Getenv(siteVariable), pause: sleep, misses: newMissLimiter(c, missRate, missBurst), metrics: counts, count: counts.Count}
 	b.guesses = newMissLimiter(c, guessRate, guessBurst)
 	b.Backend = &framework.Backend{
 		Help:           strings.TrimSpace(backendHelp),
@@ -110,7 +113,7 @@ func newBackend(ctx context.Context, conf *logical.BackendConfig, c clock.Clock,
 		RunningVersion: version.Version,
 		PathsSpecial:   &logical.Paths{SealWrapStorage: store.SealWrapped(), Unauthenticated: []string{claimPattern, reportLeakPattern, rotateSelfPattern, lookupSelfPattern}},
 		Paths: slices.Concat(
-			b.pathConfig(), b.pathRoleRotate(), b.pathRoles(), b.pathKeys(), b.pathImport(),
+			b.pathConfig(), b.pathRoleRotate(), b.pathRoles(), b.pathKeys(), b.pathImport(), b.pathRestore(),
 			b.pathStaticCreds(), b.pathCreds(), b.pathRotateLeased(),
 			b.pathRotate(), b.pathPromote(), b.pathRollback(), b.pathExtend(), b.pathRetire(), b.pathRevoke(),
 			b.pathHistory(), b.pathInventory(), b.pathEvidence(), b.pathVerify(), b.pathIdentify(), b.pathRefusals(), b.pathSweep(), b.pathInfo(),

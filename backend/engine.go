@@ -73,6 +73,8 @@ type engine struct {
 	unknownIDs   *lru.Cache[string, struct{}]
 	reusedClaims *lru.Cache[string, struct{}]
 
+	// atHome returns an error if the mount may not act by itself, because it may be a copy.
+	atHome func(context.Context) error
 	// writable is false on a node that may not write. There no workers run, and fence is nil.
 	writable bool
 	running  *background
@@ -124,9 +126,11 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 		}
 	}
 
+	home := atHome(s, b.site)
 	claims := claim.New(s.Claims(), s.ClaimEnds(), b.clock, b.rand)
 	hooks := webhook.New(webhook.Options{
 		Hooks: s.Webhooks(), Outboxes: s.Outboxes(), Claims: claims, Clock: b.clock, Rand: b.rand, Logger: logger, Resolver: b.resolver, Dial: b.dial,
+		MayAct: home,
 	})
 	box := webhook.NewOutbox(hooks, s.HasHooks, workers.bus, b.SendEvent)
 
@@ -159,6 +163,7 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 	polls := verifiers.NewPolls(b.clock)
 	register := incident.NewRegister(incidents, incident.Options{
 		Keeper: keeper, Logger: logger, Outbox: box, Verifiers: atTheEdge(s, polls, reports), Retention: evidenceRetention(s),
+		MayAct:   home,
 		Throttle: func() func(context.Context) { return b.newThrottle().wait },
 	})
 	running := &background{workers, hooks, register}
@@ -174,7 +179,7 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 		sightingWriter: &sightingWriter{store: s, keeper: keeper, uses: uses, watch: watch, sightings: seen},
 		ticker:         jobs.NewTicker(keeper, logger, b.metrics.Ticked), bulk: jobs.NewBulk(underWay, keeper, logger), incidents: register,
 		unknownIDs: newSet[string](maxUnknownIDs), reusedClaims: newSet[string](maxReusedClaims),
-		writable: writable, running: running, workers: workers, fence: inCharge,
+		atHome: home, writable: writable, running: running, workers: workers, fence: inCharge,
 	}, nil
 }
 
@@ -242,7 +247,7 @@ func (w *backgroundWorkers) all() []*worker.Worker {
 // a start does no work of its own, unless there are incidents: leaked keys cannot wait.
 func (e *engine) start() {
 	e.workers.tick.Start(e.tick)
-	e.workers.bulk.Start(e.bulk.Run)
+	e.workers.bulk.Start(e.runJobs)
 	e.workers.refile.Start(e.keeper.RefileLost)
 	e.workers.sightings.Start(e.sightingWriter.run)
 	e.workers.events.Start(e.keeper.CopyEvents)

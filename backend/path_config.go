@@ -21,6 +21,7 @@ const (
 
 	fieldEvidenceRetention = "evidence_retention"
 	fieldClientNetworks    = "client_networks"
+	fieldSite              = "site"
 
 	maxLeakRate = 6000
 	// Evidence is kept for whole days, and for ten years at most.
@@ -39,13 +40,15 @@ func configFields() fields {
 			"longer time does not restore deleted evidence."), int(seconds(d.EvidenceRetention))),
 		fieldClientNetworks: byDefault(textField("masked stores from which networks API keys are used, for usage_retention: the first 24 bits of "+
 			"an IPv4 address, or the first 48 of an IPv6 address. off stores no part of an address; older data is deleted after usage_retention."), d.ClientNetworks),
+		fieldSite: textField("Name of your production site. If it is set, scheduled rotations, jobs, incidents and webhooks wait on servers whose " +
+			"environment lacks the same name in APIKEYS_SITE, such as a test server with a restored snapshot."),
 	}
 }
 
 func configAnswerFields() fields {
 	answer := configFields()
-	for _, f := range answer {
-		always(f)
+	for name, f := range answer {
+		f.Required = name != fieldSite
 	}
 	return answer
 }
@@ -72,10 +75,12 @@ func (b *Backend) readConfig(ctx context.Context, c *call) (*logical.Response, e
 	if err != nil {
 		return nil, err
 	}
-	return &logical.Response{Data: map[string]any{
+	data := map[string]any{
 		fieldReportLeak: conf.ReportLeak, fieldLeakRate: conf.LeakRate, fieldUsageRetention: seconds(conf.UsageRetention),
 		fieldEvidenceRetention: seconds(conf.EvidenceRetention), fieldClientNetworks: conf.ClientNetworks,
-	}}, nil
+	}
+	putIfSet(data, fieldSite, conf.Site)
+	return &logical.Response{Data: data}, nil
 }
 
 func (b *Backend) writeConfig(ctx context.Context, c *call) (*logical.Response, error) {
@@ -98,6 +103,13 @@ func (b *Backend) writeConfig(ctx context.Context, c *call) (*logical.Response, 
 			conf.ClientNetworks = store.NetworksMasked
 		case c.has(fieldClientNetworks):
 			conf.ClientNetworks = c.text(fieldClientNetworks)
+		}
+		if c.has(fieldSite) || c.reset(fieldSite) {
+			site := c.text(fieldSite)
+			if site != "" && site != b.site && site != conf.Site {
+				return badInput("site must be empty, or the value of %s in the environment of Vault: set that on every node, and restart them first", siteVariable)
+			}
+			conf.Site = site
 		}
 		if n := conf.ClientNetworks; n != store.NetworksMasked && n != store.NetworksOff {
 			return badInput("client_networks must be %s or %s", store.NetworksMasked, store.NetworksOff)

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/version"
 )
 
@@ -22,21 +23,19 @@ func (b *Backend) pathInfo() []*framework.Path {
 		Pattern:      infoPattern,
 		DisplayAttrs: display("info"),
 		Operations: map[logical.Operation]framework.OperationHandler{
-			logical.ReadOperation: b.local(b.readInfo, "Read the version of the plugin.", "read", answers("The plugin.", fields{
-				fieldVersion: always(textField("Version of the plugin.")),
-				"commit":     always(textField("Commit of the build.")),
-				"schema":     always(intField("Version of the storage format.")),
-				"read_only": always(boolField("Whether Vault refuses each write, because the plugin was started after Vault was unsealed. Then no " +
-					"key can be rotated or revoked: run vault operator step-down, or restart Vault.")),
-			})),
+			logical.ReadOperation: b.local(b.readInfo, "Read the version of the plugin.", "read", answers("The plugin.", fieldsOf[response.Info]())),
 		},
-		HelpSynopsis:    "Read the version of the plugin.",
-		HelpDescription: `Returns the version of the plugin, and whether it can write to storage.`,
+		HelpSynopsis: "Read the version of the plugin.",
+		HelpDescription: `Returns the version of the plugin, whether it can write to storage, and whether the mount
+is a copy.`,
 	}}
 }
 
-func (b *Backend) readInfo(_ context.Context, c *call) (*logical.Response, error) {
-	return &logical.Response{Data: map[string]any{
-		fieldVersion: version.Version, "commit": version.Commit, "schema": keyring.Schema, "read_only": c.fence != nil && c.fence.ReadOnly(),
-	}}, nil
+func (b *Backend) readInfo(ctx context.Context, c *call) (*logical.Response, error) {
+	info := response.Info{Version: version.Version, Commit: version.Commit, Schema: keyring.Schema, ReadOnly: c.fence != nil && c.fence.ReadOnly()}
+	conf, _ := c.store.Config(ctx) // the rest is answered without storage
+	if info.Followed = conf.ExportFollowed; conf.Site != b.site {
+		info.CopyOf = conf.Site
+	}
+	return responseOf(info), nil
 }

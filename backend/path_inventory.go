@@ -40,20 +40,24 @@ func (b *Backend) pathInventory() []*framework.Path {
 	return []*framework.Path{{
 		Pattern:      inventoryPattern,
 		DisplayAttrs: display("inventory"),
-		Fields: fields{
+		Fields: join(exportFields(), fields{
 			fieldRole: inQuery(textField("Return only keys of this role. By default all.")),
 			fieldMetadata: inQuery(pairsField("Return only keys whose custom_metadata has all these names, with exactly these values. " +
 				"Each response searches up to 1000 keys. Damaged keys are returned too.")),
 			fieldUse:   inQuery(boolField("Add last_used_time, health and the facts for an audit to each key, which takes longer.")),
 			fieldAfter: inQuery(textField("The value of next in the previous response. Absent for the first page.")),
 			fieldLimit: inQuery(byDefault(intField("Maximum number of keys in the response, from 1 to 1000."), maxItems)),
-		},
+		}),
 		Operations: map[logical.Operation]framework.OperationHandler{
 			logical.ReadOperation: b.forwarded(b.readInventory, "Read all named keys with their state and age, page by page.", "read",
 				answers("The keys.", fieldsOf[response.Inventory]())),
+			logical.UpdateOperation: b.forwarded(b.exportKeys, "Export keys for restore, also leased and deleted ones, page by page.", "export",
+				answers("The keys.", fieldsOf[response.Export]())),
 		},
-		HelpSynopsis:    "Read all named keys with their state and age, page by page.",
-		HelpDescription: `Each page is sorted by name, but the pages as a whole are not. Leased keys are omitted.`,
+		HelpSynopsis: "Read all named keys with their state and age, page by page.",
+		HelpDescription: `Each page is sorted by name, but the pages as a whole are not. Leased keys are omitted.
+
+A POST returns what "restore" needs. The command apikeys export uses it.`,
 	}}
 }
 

@@ -33,6 +33,11 @@ rotations of roles and incidents, cleans up, and stores counted uses.`,
 }
 
 func (b *Backend) sweep(ctx context.Context, c *call) (*logical.Response, error) {
+	if err := c.atHome(ctx); errors.Is(err, errCopy) {
+		return nil, badInput("%s", err)
+	} else if err != nil {
+		return nil, err
+	}
 	sum, err := c.ticker.Sweep(ctx)
 	suspended := errors.Is(err, jobs.ErrClockLeapt)
 	if err != nil && !suspended {

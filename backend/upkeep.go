@@ -16,6 +16,9 @@ import (
 // it stores what was counted. What that shows about a key is noted in its history with the right
 // time, see Keeper.Note.
 func (e *engine) tick(ctx context.Context) error {
+	if err := e.atHome(ctx); err != nil {
+		return errors.Join(err, e.flush(ctx))
+	}
 	// Leaked keys come first. After a long outage the others can take minutes.
 	resumed := e.incidents.Resume(ctx) // if it fails, so does incidents.Tick below
 	_, err := e.ticker.Tick(ctx)

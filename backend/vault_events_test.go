@@ -6,6 +6,8 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -35,7 +37,8 @@ func (b *bus) SendEvent(_ context.Context, kind logical.EventType, event *logica
 		fields := event.Metadata.GetFields()
 		b.sent = append(b.sent, strings.Join([]string{
 			string(kind), fields[logical.EventMetadataPath].GetStringValue(), fields[logical.EventMetadataDataPath].GetStringValue(),
-			fields[logical.EventMetadataModified].GetStringValue(), fields["event_id"].GetStringValue(),
+			fields[logical.EventMetadataModified].GetStringValue(),
+			regexp.MustCompile(`\.`+strconv.FormatInt(epoch.UnixMilli(), 10)+`0*`).ReplaceAllString(fields["event_id"].GetStringValue(), "."),
 		}, " "))
 	}
 	return b.refuse

@@ -17,7 +17,7 @@ import (
 )
 
 // policies are the files that the documentation shows, by actor.
-var policies = []string{"operator", "rotator", "viewer", "client", "api-server", "verifier", "leased-client", "metrics", "installer", "handover", "claim-webhooks"}
+var policies = []string{"operator", "rotator", "viewer", "client", "api-server", "verifier", "leased-client", "metrics", "installer", "handover", "claim-webhooks", "export"}
 
 func policy(t testing.TB, actor string) string {
 	t.Helper()
@@ -42,14 +42,14 @@ func everyRequest(leasedID, away string) []request {
 	role := map[string]any{"overlap_period": 60}
 	hook := map[string]any{"url": away, "allow_private": true, "enabled": false}
 	return []request{
-		{"GET", "config", nil, "config", []string{"operator", "viewer"}},
+		{"GET", "config", nil, "config", []string{"operator", "viewer", "export"}},
 		{"POST", "config", none, "config", []string{"operator"}},
 		{"PATCH", "config", none, "config", []string{"operator"}},
-		{"LIST", "roles", nil, "roles/", []string{"operator", "viewer"}},
+		{"LIST", "roles", nil, "roles/", []string{"operator", "viewer", "export"}},
 		{"POST", "roles/new", role, "roles/{role}", []string{"operator"}},
 		{"POST", "roles/trading", none, "roles/{role}", []string{"operator"}},
 		{"PATCH", "roles/new", none, "roles/{role}", []string{"operator"}},
-		{"GET", "roles/new", nil, "roles/{role}", []string{"operator", "viewer"}},
+		{"GET", "roles/new", nil, "roles/{role}", []string{"operator", "viewer", "export"}},
 		{"DELETE", "roles/new", nil, "roles/{role}", []string{"operator"}},
 		{"POST", "roles/trading/rotate", none, "roles/{role}/rotate", []string{"operator", "rotator"}},
 		{"GET", "roles/trading/rotate", nil, "roles/{role}/rotate", []string{"operator", "rotator", "viewer"}},
@@ -60,8 +60,12 @@ func everyRequest(leasedID, away string) []request {
 		{"GET", "keys/acme", nil, "keys/{name}", []string{"operator", "rotator", "viewer"}},
 		{"DELETE", "keys/new", nil, "keys/{name}", []string{"operator"}},
 		{"POST", "import", map[string]any{"batch_input": []any{}}, "import", []string{"operator"}},
-		{"GET", "evidence?limit=1", nil, "evidence", []string{"operator", "viewer"}},
+		{"GET", "evidence?limit=1", nil, "evidence", []string{"operator", "viewer", "export"}},
 		{"GET", "inventory?use=true", nil, "inventory", []string{"operator", "viewer"}},
+		{"POST", "inventory", none, "inventory", []string{"operator", "export"}},
+		{"POST", "restore", map[string]any{"batch_input": []any{}, "dry_run": true}, "restore", []string{"operator", "export"}},
+		{"POST", "restore", map[string]any{"batch_input": []any{}, "dry_run": false}, "restore", []string{"operator"}},
+		{"POST", "restore", map[string]any{"batch_input": []any{}}, "restore", []string{"operator"}},
 		{"GET", "history/acme", nil, "history/{name}", []string{"operator", "rotator", "viewer"}},
 		{"GET", "static-creds/acme", nil, "static-creds/{name}", []string{"client"}},
 		{"GET", "static-creds/other", nil, "static-creds/{name}", nil},
@@ -89,16 +93,16 @@ func everyRequest(leasedID, away string) []request {
 		{"POST", "confirm/other", map[string]any{"version": 1, "instance": "eu-1"}, "confirm/{name}", nil},
 		{"LIST", "rollovers", nil, "rollovers/", []string{"operator", "rotator", "viewer"}},
 		{"GET", "rollovers/acme", nil, "rollovers/{name}", []string{"operator", "rotator", "viewer"}},
-		{"LIST", "webhooks", nil, "webhooks/", []string{"operator", "viewer"}},
+		{"LIST", "webhooks", nil, "webhooks/", []string{"operator", "viewer", "export"}},
 		{"POST", "webhooks/new", hook, "webhooks/{name}", []string{"operator", "claim-webhooks"}},
 		{"POST", "webhooks/new", map[string]any{"deliver": "claim", "allow_private": true}, "webhooks/{name}", []string{"claim-webhooks"}},
 		{"PATCH", "webhooks/new", none, "webhooks/{name}", []string{"operator", "claim-webhooks"}},
-		{"GET", "webhooks/new", nil, "webhooks/{name}", []string{"operator", "viewer", "claim-webhooks"}},
+		{"GET", "webhooks/new", nil, "webhooks/{name}", []string{"operator", "viewer", "claim-webhooks", "export"}},
 		{"POST", "webhooks/new/test", none, "webhooks/{name}/test", []string{"operator"}},
 		{"DELETE", "webhooks/new", nil, "webhooks/{name}", []string{"operator", "claim-webhooks"}},
 		{"POST", "claim", map[string]any{"code": "nobody's"}, "claim", policies}, // a code needs no token
 		{"POST", "handover/acme", none, "handover/{name}", []string{"handover"}},
-		{"LIST", "incidents", nil, "incidents/", []string{"operator", "viewer"}},
+		{"LIST", "incidents", nil, "incidents/", []string{"operator", "viewer", "export"}},
 		{"POST", "incidents/leak", map[string]any{"keys": "acme", "mode": "decide"}, "incidents/{id}", []string{"operator"}},
 		{"GET", "incidents/leak", nil, "incidents/{id}", []string{"operator", "viewer"}},
 		{"POST", "incidents/leak", map[string]any{"action": "close", "reason": "a drill"}, "incidents/{id}", []string{"operator"}},
@@ -107,7 +111,7 @@ func everyRequest(leasedID, away string) []request {
 		{"POST", "rotate-self", map[string]any{"api_key": "nobody's"}, "rotate-self", policies},
 		{"POST", "lookup-self", map[string]any{"api_key": "nobody's"}, "lookup-self", policies},
 		{"POST", "sweep", none, "sweep", []string{"operator"}},
-		{"GET", "info", nil, "info", []string{"operator", "installer", "viewer"}},
+		{"GET", "info", nil, "info", []string{"operator", "installer", "viewer", "export"}},
 		{"GET", "metrics", nil, "metrics", []string{"metrics", "viewer"}},
 	}
 }

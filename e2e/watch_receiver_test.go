@@ -30,7 +30,7 @@ type message struct {
 func (m message) of() (keyID string, seq int) {
 	keyID, number, _ := strings.Cut(m.ID, "_")
 	seq, _ = strconv.Atoi(number)
-	return keyID, seq
+	return keyID, seq % 1000 // the rest is its time
 }
 
 func (m message) text(field string) string {

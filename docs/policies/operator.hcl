@@ -26,9 +26,12 @@ path "apikeys/keys" {
 path "apikeys/keys/+" {
   capabilities = ["create", "read", "update", "patch", "delete"]
 }
-# All keys with their state and age.
+# All keys with their state and age. Export them, and repair a restored snapshot.
 path "apikeys/inventory" {
-  capabilities = ["read"]
+  capabilities = ["read", "update"]
+}
+path "apikeys/restore" {
+  capabilities = ["update"]
 }
 # Evidence of ended versions, including those of deleted keys.
 path "apikeys/evidence" {

@@ -39,6 +39,8 @@ type Options struct {
 	Throttle func() func(ctx context.Context)
 	// Retention is how long a closed incident is kept.
 	Retention func(ctx context.Context) (time.Duration, error)
+	// MayAct returns an error while the work in the background has to wait. It may be nil.
+	MayAct func(ctx context.Context) error
 }
 
 // Register works on the incidents of one mount. It is safe for concurrent use.

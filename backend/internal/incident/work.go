@@ -164,6 +164,11 @@ func (i *Incident) finish(now time.Time) {
 
 // goOn does all the work that there is for an incident, and counts its keys.
 func (r *Register) goOn(ctx context.Context, id string) error {
+	if r.MayAct != nil {
+		if err := r.MayAct(ctx); err != nil {
+			return err
+		}
+	}
 	return errors.Join(r.Work(ctx, id, 0), r.Count(ctx, id, true))
 }
 

@@ -17,6 +17,9 @@ func (s *Store) putIndex(ctx context.Context, k *keyring.Key) error {
 			return err
 		}
 		for i := range k.Versions {
+			if !k.Versions[i].Imported { // of a key that comes back after a restore
+				continue
+			}
 			d := k.Versions[i].Digest
 			write := s.imported.writing(d)
 			if err := s.putPointer(ctx, s.importedPath(d), k.ID); err != nil {

@@ -65,6 +65,10 @@ type Config struct {
 	EvidenceRetention time.Duration `json:"evidence_retention"`
 	// ClientNetworks is NetworksMasked or NetworksOff.
 	ClientNetworks string `json:"client_networks"`
+	// Site names the servers on which the mount acts by itself, empty for any.
+	Site string `json:"site,omitempty"`
+	// ExportFollowed is when an export that follows the changes was last seen. It is no setting.
+	ExportFollowed time.Time `json:"export_followed,omitzero"`
 }
 
 // The values of Config.ClientNetworks say whether the networks are kept from which keys are used.

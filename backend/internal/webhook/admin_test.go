@@ -273,7 +273,7 @@ func TestTheLogKeepsTheLastHundred(t *testing.T) {
 	}
 	r.quiet()
 	log := r.status("ops").Log
-	if len(log) != logSize || log[0].EventID != "k1_250" || log[99].EventID != "k1_151" {
+	if len(log) != logSize || timeless(log[0].EventID) != "k1_250" || timeless(log[99].EventID) != "k1_151" {
 		t.Errorf("%d attempts, the newest %s", len(log), log[0].EventID)
 	}
 }

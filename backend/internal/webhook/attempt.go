@@ -25,6 +25,10 @@ func (q *queue) attempt(ctx context.Context, s *stream) error {
 		q.putOff(s, 0)
 		return nil
 	}
+	if q.mayAct != nil && q.mayAct(ctx) != nil {
+		q.putOff(s, time.Minute)
+		return nil
+	}
 	if finished {
 		q.finish(recording, s, seq)
 		return nil
@@ -88,7 +92,7 @@ func (q *queue) attempt(ctx context.Context, s *stream) error {
 // unreadableEntry gives up on an event whose entry is damaged. An entry that a newer
 // plugin wrote waits for that plugin, and the later events of its key wait too.
 func (q *queue) unreadableEntry(ctx context.Context, s *stream, seq uint64, err error) {
-	id := MessageID(EventID(s.id, seq))
+	id := position(s.id, seq)
 	if errors.Is(err, jsonkeep.ErrNewer) {
 		q.logger.Error("a stored event waits for a newer plugin: this version cannot read it", "webhook", q.name, "event", id)
 		q.putOff(s, maxDelay)
@@ -238,7 +242,7 @@ func (q *queue) storageFailed(ctx context.Context, s *stream, err error) {
 	}
 	q.mu.Unlock()
 	if giveUp {
-		id := MessageID(EventID(s.id, seq))
+		id := position(s.id, seq)
 		q.logger.Error("an event could not be read from storage for days and will not be delivered", "webhook", q.name, "event", id)
 		q.edit(func(h *Hook) { h.Failed++ })
 		q.finish(ctx, s, seq)

@@ -82,7 +82,7 @@ func announcement(k *keyring.Key, e keyring.Event) map[string]string {
 	fields := map[string]string{
 		logical.EventMetadataPath: "keys/" + k.Name, logical.EventMetadataOperation: string(e.Type),
 		logical.EventMetadataModified: strconv.FormatBool(modifying[e.Type]),
-		"key_id":                      k.ID, "role": k.Role, "event_id": EventID(k.ID, e.Seq),
+		"key_id":                      k.ID, "role": k.Role, "event_id": EventID(k.ID, e.Seq, e.Time),
 	}
 	for name, text := range map[string]string{"reason": e.Reason, "detail": e.Detail} {
 		if text != "" {

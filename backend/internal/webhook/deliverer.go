@@ -58,6 +58,8 @@ type Options struct {
 	Clock  clock.Clock
 	Rand   io.Reader
 	Logger hclog.Logger
+	// MayAct returns an error while events have to wait. It may be nil.
+	MayAct func(context.Context) error
 
 	// Resolver and Dial replace those of the machine. Dial must connect to the
 	// address that it is given.
@@ -93,6 +95,7 @@ type Deliverer struct {
 type means struct {
 	hooks, outboxes store.Folder
 	claims          *claim.Codes
+	mayAct          func(context.Context) error
 	clock           clock.Clock
 	rand            io.Reader
 	logger          hclog.Logger
@@ -121,7 +124,7 @@ func New(o Options) *Deliverer {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Deliverer{queues: map[string]*queue{}, ctx: ctx, cancel: cancel, means: &means{
-		hooks: o.Hooks, outboxes: o.Outboxes, claims: o.Claims, clock: o.Clock, rand: o.Rand, logger: o.Logger, sender: newSender(&o), finished: finished,
+		hooks: o.Hooks, outboxes: o.Outboxes, claims: o.Claims, mayAct: o.MayAct, clock: o.Clock, rand: o.Rand, logger: o.Logger, sender: newSender(&o), finished: finished,
 		parallel: or(o.Parallel, defaultParallel), keptEnabled: or(o.KeptEnabled, defaultKeptEnabled), keptDisabled: or(o.KeptDisabled, defaultKeptDisabled),
 	}}
 }

@@ -38,7 +38,7 @@ type Event struct {
 }
 
 // ID returns the id of the event, as EventID makes it.
-func (e *Event) ID() string { return EventID(e.Stream, e.Seq) }
+func (e *Event) ID() string { return EventID(e.Stream, e.Seq, e.Time) }
 
 func (e *Event) isOfIncident() bool { return strings.HasPrefix(e.Type, "incident.") }
 
@@ -58,9 +58,11 @@ const typeTest = "webhook.test"
 // streamForm is the form of the stream of an event.
 var streamForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$`)
 
-// EventID returns the id of event number seq of a stream.
-func EventID(stream string, seq uint64) string {
-	return stream + "." + strconv.FormatUint(seq, 10)
+// EventID returns the id of event number seq of a stream, which has happened at a time. After a snapshot was restored,
+// seq is used again. So the number in the id is its sum with the time, in microseconds: the numbers of a stream
+// ascend, and fit into those of JavaScript.
+func EventID(stream string, seq uint64, at time.Time) string {
+	return stream + "." + strconv.FormatUint(uint64(max(0, at.UnixMilli()))*1000+seq, 10)
 }
 
 // MessageID returns the webhook-id for an event. The specification allows no full stop

@@ -201,7 +201,16 @@ func event(key string, seq uint64) Event {
 	}
 }
 
-// request is what a receiver got.
+// timeless returns the id of a message without the time of an event that has happened at start.
+func timeless(id string) string {
+	stream, digits, _ := strings.Cut(id, "_")
+	if n, err := strconv.ParseInt(digits, 10, 64); err == nil && n > start.UnixMicro() {
+		return fmt.Sprint(stream, "_", n-start.UnixMicro())
+	}
+	return id
+}
+
+// request is what a receiver got. Its id is timeless.
 type request struct {
 	id, timestamp, signature, contentType string
 	header                                http.Header
@@ -272,7 +281,7 @@ func (rc *receiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	q := request{
-		id: r.Header.Get("webhook-id"), timestamp: r.Header.Get("webhook-timestamp"), signature: r.Header.Get("webhook-signature"),
+		id: timeless(r.Header.Get("webhook-id")), timestamp: r.Header.Get("webhook-timestamp"), signature: r.Header.Get("webhook-signature"),
 		contentType: r.Header.Get("Content-Type"), header: r.Header.Clone(), body: body, at: rc.clock.Now(),
 	}
 	if err := json.Unmarshal(body, &q.message); err != nil {

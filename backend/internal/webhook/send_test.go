@@ -69,7 +69,7 @@ func TestMessagesFollowTheSpecification(t *testing.T) {
 		t.Error("a changed body is accepted")
 	}
 	log := r.status("ops").Log
-	if len(log) != 2 || log[0].EventID != "k1_2" || log[0].Status != 200 || log[0].Number != 1 || !log[0].Delivered() || log[1].EventType != "version.activated" {
+	if len(log) != 2 || timeless(log[0].EventID) != "k1_2" || log[0].Status != 200 || log[0].Number != 1 || !log[0].Delivered() || log[1].EventType != "version.activated" {
 		t.Errorf("log: %+v", log)
 	}
 }
@@ -327,5 +327,15 @@ func TestNothingSecretIsLogged(t *testing.T) {
 		if err != nil || strings.Contains(string(raw), "t0ps3cret") || strings.Contains(string(raw), "127.0.0.1") {
 			t.Errorf("%s, %v", raw, err)
 		}
+	}
+}
+
+// TestAnEventNumberThatIsUsedAgainGetsAnotherID is what happens after a snapshot was restored. Claim codes are made from the id.
+func TestAnEventNumberThatIsUsedAgainGetsAnotherID(t *testing.T) {
+	t.Parallel()
+	first, again := event("k1", 7), event("k1", 7)
+	again.Time = start.Add(time.Millisecond)
+	if a, b := newEntry(&first).ID, newEntry(&again).ID; a >= b || len(a) != len(b) {
+		t.Errorf("%s does not come after %s", b, a)
 	}
 }

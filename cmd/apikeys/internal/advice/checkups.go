@@ -24,7 +24,7 @@ type checkup struct {
 }
 
 var checkups = [...]checkup{
-	{"storage", "", readOnly},
+	{"storage", "", storage},
 	{"audit log", "", unhashedSecrets},
 	{"incidents", "no incident waits for a decision", undecided},
 	{"refused clients", "no client of an existing key was refused in the last 24 hours for a reason that still holds", refusedClients},
@@ -41,18 +41,6 @@ const (
 	// urgentOnes is how many of them, from the first on, may find something urgent.
 	urgentOnes = 5
 )
-
-func readOnly(ctx context.Context, a *Advisor) ([]Finding, error) {
-	is, err := a.Engine.IsReadOnly(ctx)
-	if err != nil || !is {
-		return nil, err
-	}
-	return []Finding{{Urgency: Urgent, Advice: Advice{
-		Text: "The plugin cannot store anything, because it was started after Vault was unsealed: no key rotates, and leaked keys cannot be revoked. " +
-			"If each node has the plugin's file, this makes another one the leader. A single node has to be restarted.",
-		Command: a.Commands.StepDown(),
-	}}}, nil
-}
 
 // fewKeys is how many keys of an undecided incident are looked at.
 const fewKeys = 20

@@ -152,16 +152,6 @@ func (c *Client) Role(ctx context.Context, name string) (*Role, error) {
 	return r, c.api.Read(ctx, "roles/"+name, nil, r)
 }
 
-// IsReadOnly reports whether Vault refuses each write of the plugin. It returns false if the plugin is too
-// old to say.
-func (c *Client) IsReadOnly(ctx context.Context) (bool, error) {
-	var info struct {
-		ReadOnly bool `json:"read_only"`
-	}
-	err := c.api.Read(ctx, "info", nil, &info)
-	return info.ReadOnly, err
-}
-
 // Verifiers reads the verifiers of the mount.
 func (c *Client) Verifiers(ctx context.Context) ([]Verifier, error) {
 	return readEach[Verifier](ctx, c, "verifiers")

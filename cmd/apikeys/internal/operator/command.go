@@ -316,7 +316,7 @@ func Commands(s Streams) map[string]*Command {
 	for _, c := range []*Command{
 		keysCommand(), whyCommand(), doctorCommand(),
 		incidentOpenCommand(), incidentShowCommand(), incidentNoteCommand(), incidentCloseCommand(),
-		handoverCommand(), importCommand(), reportCommand(), watchCommand(), uiCommand(),
+		handoverCommand(), importCommand(), exportCommand(), restoreCommand(), reportCommand(), watchCommand(), uiCommand(),
 		gatewayCommand(), devCommand(), versionCommand(),
 	} {
 		c.Streams = s
