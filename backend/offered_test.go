@@ -81,12 +81,14 @@ func TestARefusedRotationIsTriedAgainDespiteAnOffer(t *testing.T) {
 	m.exchange(m.rotate("acme", object{fieldOverlapPeriod: 0}))
 	m.write("extend/acme", object{fieldOverlapPeriod: "25h"})
 	m.clock.Advance(wholeDay)
-	m.tick()
-	m.wantStates("acme", "retiring active pending")
-	if next := moment(t, m.read("keys/acme")[fieldNextRotation]); next.Sub(m.clock.Now()) > time.Hour {
-		t.Errorf("the rotation is tried again at %s", next)
+	for range 55 { // a rotation that is late may be put off, by up to an hour
+		m.pass(time.Minute)
+		if next := moment(t, m.read("keys/acme")[fieldNextRotation]); next.Sub(m.clock.Now()) > time.Hour {
+			t.Fatalf("the rotation is tried again at %s", next)
+		}
 	}
-	m.pass(62 * time.Minute)
+	m.wantStates("acme", "retiring active pending")
+	m.pass(7 * time.Minute)
 	m.wantStates("acme", "retired retiring retiring active")
 }
 

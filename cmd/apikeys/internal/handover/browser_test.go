@@ -66,7 +66,7 @@ func newSite(t *testing.T) *site {
 			key, _ := s.places.Load().FindIn(r)
 			var verdict struct{ Code string }
 			_ = s.operator.Write(r.Context(), "verify", map[string]any{"api_key": key}, &verdict)
-			_, _ = fmt.Fprintf(w, "%s for %s", verdict.Code, r.URL.Query().Get("all"))
+			_, _ = fmt.Fprintf(w, "%s for %s", verdict.Code, r.URL.Query().Get("all")) //nolint:gosec // for the programs of this test alone
 			return
 		case "page.js":
 			s.scripts.Add(1)
