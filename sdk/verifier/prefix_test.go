@@ -3,7 +3,6 @@
 package verifier_test
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -85,6 +84,7 @@ func BenchmarkByPrefixBesideOneVault(b *testing.B) {
 	p := thousand()
 	own := must(token.Parse(p.keys[0])).Prefix
 	router := must(verifier.ByPrefix(byPrefix{own: p.Verifier, own + "_us": onlyOne().Verifier}))
+	ctx := b.Context()
 	var costs [2][]time.Duration
 	var r requests
 	for round := 0; b.Loop(); round++ {
@@ -94,7 +94,7 @@ func BenchmarkByPrefixBesideOneVault(b *testing.B) {
 			r.next(p, (2*round+turn)*perRound, perRound, nil)
 			start := time.Now()
 			for _, apiKey := range r.tokens {
-				if got, _ := v.Verify(context.Background(), apiKey, verifier.Check{}); got.Verdict != verifier.Accepted {
+				if got, _ := v.Verify(ctx, apiKey, verifier.Check{}); got.Verdict != verifier.Accepted {
 					b.Fatal(got.Verdict)
 				}
 			}
