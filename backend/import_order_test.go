@@ -16,7 +16,7 @@ import (
 // TestABatchIsImportedAsIfRowByRow imports rows that share names and tokens, in one request and in one each.
 func TestABatchIsImportedAsIfRowByRow(t *testing.T) {
 	t.Parallel()
-	random := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // the rows are the same in each run
+	random := rand.New(rand.NewPCG(1, 2))
 	var rows []any
 	for i := range 300 {
 		some := func() string { return fmt.Sprintf("made-elsewhere-%03d-%d", i/6, random.IntN(5)) }

@@ -42,7 +42,7 @@ func TestDocsTerraformKeepsTheKeysOfCustomers(t *testing.T) {
 			t.Fatal(err)
 		}
 		command := exec.CommandContext(t.Context(), terraform, append(args, "-no-color", "-input=false")...)
-		command.Dir, command.Env = dir, append(srv.Command(token).Env, "CHECKPOINT_DISABLE=1", "TMPDIR="+os.TempDir())
+		command.Dir, command.Env = dir, append(srv.Command(token).Env, "CHECKPOINT_DISABLE=1")
 		if out, _ := command.CombinedOutput(); !strings.Contains(strings.Join(strings.Fields(string(out)), " "), says) {
 			t.Fatalf("terraform %v does not say %q:\n%s", args, says, out)
 		}
