@@ -63,10 +63,11 @@ func command(t *testing.T, dir string, env []string, script string, args ...stri
 func TestAShallowCloneCanTestDowngrades(t *testing.T) {
 	t.Parallel()
 	clone := checkout(t)
-	if out := bash(t, clone, nil, `make released 2>&1`); strings.Count(out, "SKIP the downgrade to ") != 2 {
+	released := []string{"6949356", "433cc90", "414e115"}
+	if out := bash(t, clone, nil, `make released 2>&1`); strings.Count(out, "SKIP the downgrade to ") != len(released) {
 		t.Errorf("without an origin, make says %q", out)
 	}
-	const has = `git cat-file -e 6949356:backend && git cat-file -e 433cc90:backend`
+	has := `for commit in ` + strings.Join(released, " ") + `; do git cat-file -e "$commit:backend"; done`
 	if err := command(t, harness.Checkout(t), nil, has).Run(); err != nil {
 		t.Skip("SKIP: this checkout does not have the released commits, so a clone cannot fetch them from it")
 	}
