@@ -229,6 +229,22 @@ class ASGI(Both, unittest.TestCase):
             asked = self.stub.requests[-1]
             self.assertEqual((asked["x-forwarded-uri"], asked.get("x-forwarded-for")), (uri, address))
 
+    def test_requests_on_one_connection_keep_their_consumers(self):
+        state, both = {"pool": "of the lifespan"}, []  # Hypercorn 0.17 has one for all streams of a connection
+
+        async def slow(scope, receive, send):
+            both.append(scope["state"]["pool"])
+            while len(both) < 2:
+                await asyncio.sleep(0)
+            await asgi_app(scope, receive, send)
+
+        app = ApiKeyMiddleware(slow, {"a": Consumer("a"), "b": Consumer("b")})
+
+        async def run():
+            return await asyncio.gather(*(asgi(app, key, http_version="2", state=state) for key in "ab"))
+
+        self.assertEqual([response[1] for response in asyncio.run(run())], ["a", "b"])
+
     def test_a_websocket_is_refused_with_its_status_if_the_server_can(self):
         get = self.client({"later": 503})
         self.assertIsNone(get("later", type="websocket"))

@@ -61,6 +61,8 @@ class ApiKeyMiddleware:
                 message = {**message, "headers": own + _encoded(more)}
             await send(message)
 
+        if scope.get("http_version") in ("2", "3"):  # Hypercorn 0.17 has one state for all streams of a connection
+            scope["state"] = dict(scope.get("state", {}))
         scope.setdefault("state", {})["consumer"] = decision.consumer
         await self.app(scope, receive, announce)
 
