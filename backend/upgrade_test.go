@@ -534,6 +534,7 @@ func TestStateOfEveryRelease(t *testing.T) {
 				if strings.HasPrefix(path, "keys/") && want["imported"] == true {
 					w.withoutImportedFingerprints(want, now[path])
 				}
+				withoutRefusedAsUsed(want)
 				for field, value := range want {
 					if field == "scan_pattern" {
 						continue // it is made from the role's prefix, and newer patterns find more
@@ -869,6 +870,24 @@ func TestANewerSchemaIsRefused(t *testing.T) {
 					}
 				}
 			})
+		}
+	}
+}
+
+// withoutRefusedAsUsed removes the last use of versions and sources that were never accepted. Up to
+// 414e115a, a refused request counted for it.
+func withoutRefusedAsUsed(v any) {
+	switch v := v.(type) {
+	case map[string]any:
+		if v["use_count"] == float64(0) || v["count"] == float64(0) {
+			delete(v, "last_used_time")
+		}
+		for _, inner := range v {
+			withoutRefusedAsUsed(inner)
+		}
+	case []any:
+		for _, inner := range v {
+			withoutRefusedAsUsed(inner)
 		}
 	}
 }
