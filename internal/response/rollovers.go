@@ -14,7 +14,7 @@ type Rollover struct {
 	To    int     `json:"to" sent:"always" help:"Number of the new version."`
 	Moved float64 `json:"traffic_moved" sent:"always" help:"Share of the new version in the uses of the last half hour, from 0 to 1."`
 
-	Health      string    `json:"health" sent:"always" help:"clients in another word: on_track (safe), stalled (late), at_risk (late or missing), or failed (refused, or missing while the new version was never used)."`
+	Health      string    `json:"health" sent:"always" help:"on_track, stalled, at_risk or failed."`
 	Evidence    []string  `json:"evidence" sent:"always" help:"The reasons for health, as sentences."`
 	Deadline    time.Time `json:"deadline,omitzero" help:"End of the old version. Absent if none is set."`
 	OverlapEnds time.Time `json:"overlap_ends,omitzero" help:"End of the overlap as announced to clients. Absent if there is none."`
