@@ -240,10 +240,11 @@ model: ## The tests against the reference model, of crashes and of concurrency, 
 		./backend ./backend/internal/keyring -rapid.checks=$(CHECKS)
 
 .PHONY: chaos
-chaos: ## Torture a cluster for CHAOS_TIME (40m) and report into dist/chaos, as root for all faults; then kill leaders while INCIDENT_KEYS (20000) are replaced, and cut off one of two regions for five minutes
+chaos: ## Torture a cluster for CHAOS_TIME (40m) and report into dist/chaos, as root for all faults; then kill leaders while INCIDENT_KEYS (20000) are replaced, restore as many, and cut off one of two regions for five minutes
 	@bin=$$(scripts/vault.sh) && set -x && export VAULT_BIN=$$bin APIKEYS_E2E_REQUIRE=1 && CHAOS_TIME=$(CHAOS_TIME) CHAOS_REPORT=$(CURDIR)/dist/chaos \
 		go test -v -count=1 -timeout 4h -run '^TestChaos$$' ./e2e/chaos && \
-		INCIDENT_KEYS=$(INCIDENT_KEYS) REGION_OUTAGE=300 go test -v -count=1 -timeout 1h -parallel 1 -run '^(TestAnIncidentOutlivesItsLeaders|TestTwoRegions)$$' ./e2e
+		INCIDENT_KEYS=$(INCIDENT_KEYS) RESTORE_KEYS=$(INCIDENT_KEYS) REGION_OUTAGE=300 go test -v -count=1 -timeout 2h -parallel 1 \
+		-run '^(TestAnIncidentOutlivesItsLeaders|TestARestoredSnapshotIsRepaired|TestTwoRegions)$$' ./e2e
 
 .PHONY: scale
 scale: ## Measure SCALE_KEYS (1000000) keys and fewer, beside other engines, and report into dist/scale; takes hours

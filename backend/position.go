@@ -46,7 +46,7 @@ func (c *call) position() (feed.Position, error) {
 		return p, badInput("seq must be the seq of an answer, from 0")
 	}
 	p.Seq = uint64(seq)
-	if skew := c.number64(fieldSkew); skew > maxToldSkew || skew < -maxToldSkew {
+	if skew, _ := c.in.Raw[fieldSkew].(int64); skew > maxToldSkew || skew < -maxToldSkew {
 		return p, badInput("skew must be milliseconds, between -%d and %d", maxToldSkew, maxToldSkew)
 	}
 	return p, nil

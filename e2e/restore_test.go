@@ -48,7 +48,7 @@ func TestARestoredSnapshotIsRepaired(t *testing.T) {
 	m.write("config", fields("site", "prod"))
 	m.role("partner", "scopes", "read,write", "overlap_period", "24h", "max_accepted_versions", 4)
 	m.role("stopped", "scopes", "write")
-	m.role("auto", "rotation_period", "2s", "overlap_period", "1s", "rotation_jitter", 0)
+	m.role("auto", "rotation_period", "2s", "overlap_period", 0, "rotation_jitter", 0)
 	tokens := []string{m.key("stopped", "stopped")}
 	var mu sync.Mutex
 	keep := func(token any) {
@@ -143,8 +143,8 @@ func TestARestoredSnapshotIsRepaired(t *testing.T) {
 		}
 		return nil
 	})
-	if m.read("info")["export_followed_time"] == nil {
-		t.Error("the engine does not know that an export follows it")
+	if m.read("info")["export_followed_time"] == nil || strings.Contains(follower.Log(), "not updated") {
+		t.Errorf("the engine does not know that an export follows it, or that fails:\n%s", follower.Log())
 	}
 	follower.Signal(t, syscall.SIGTERM)
 	follower.Wait(t, 30*time.Second)
