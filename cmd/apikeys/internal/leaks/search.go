@@ -3,6 +3,7 @@
 package leaks
 
 import (
+	"bytes"
 	"encoding/base64"
 	"html"
 	"regexp"
@@ -44,6 +45,7 @@ func (s *search) read(data []byte) {
 
 // layer searches a text as it is, and returns what is encoded in it.
 func (s *search) layer(text string) string {
+	text = colour.ReplaceAllString(text, "")
 	for _, re := range s.patterns {
 		for _, found := range re.FindAllString(text, -1) {
 			s.keys.add(found)
@@ -68,6 +70,9 @@ func (s *search) layer(text string) string {
 	decodeBase64(text, &inner)
 	return inner.String()
 }
+
+// colour matches a control sequence for a terminal, whose last letter would stick to a key.
+var colour = regexp.MustCompile(`\x1b\[[0-9;]*[mK]`)
 
 // cutAtQuote cuts a word at its first double quote that is not escaped.
 func cutAtQuote(word string) (before, after string) {
@@ -101,11 +106,15 @@ func (s *search) split(text string, kinds []string) {
 	}
 }
 
-// add adds a string, and what it is without a name before it and punctuation behind it.
+// add adds a string, and what it is without names before it and punctuation around it.
 func (s *search) add(text string) {
 	_, assigned, _ := strings.Cut(text, "=")
 	_, field, _ := strings.Cut(text, ":")
-	for _, one := range [...]string{text, assigned, field, strings.TrimRight(text, ".,:;")} {
+	_, option, _ := strings.Cut(assigned, "=") // --env=NAME=KEY
+	last, _, _ := strings.Cut(text, "@")
+	last = last[strings.LastIndexByte(last, ':')+1:] // file:3:KEY, https://user:KEY@host, ${NAME:-KEY}
+	bare := strings.TrimRight(strings.TrimLeft(text, "*"), ".,:;!*")
+	for _, one := range [...]string{text, assigned, field, option, last, strings.TrimPrefix(last, "-"), bare} {
 		if _, err := token.Parse(one); err == nil { // its role may have another prefix by now
 			s.keys.add(one)
 		} else if token.ImportableForm(one) == nil {
@@ -170,9 +179,15 @@ func decodeRun(run string, out *strings.Builder) {
 	run = standardAlphabet.Replace(run)
 	for from := range 4 {
 		data, _ := base64.RawStdEncoding.DecodeString(run[from:]) // a last character too many does not matter
-		for stretch := range strings.FieldsFuncSeq(string(data), func(r rune) bool { return r > '~' || r < ' ' && r != '\n' && r != '\t' }) {
-			if len(stretch) >= minKey {
-				out.WriteString(stretch + "\n")
+		texts := [][]byte{data}
+		if bytes.Count(data, []byte{0}) > len(data)/3 { // PowerShell encodes UTF-16
+			texts = forms(data)
+		}
+		for _, text := range texts {
+			for stretch := range strings.FieldsFuncSeq(string(text), func(r rune) bool { return r > '~' || r < ' ' && r != '\n' && r != '\t' }) {
+				if len(stretch) >= minKey {
+					out.WriteString(stretch + "\n")
+				}
 			}
 		}
 	}
