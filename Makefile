@@ -238,6 +238,7 @@ bench: ## Operation counts and throughput, beside their budgets
 model: ## The tests against the reference model, of crashes and of concurrency, at length (CHECKS=2000)
 	APIKEYS_MODEL=large go test -count=1 -timeout 2h -run 'TestTheMountBehavesAsItsModel|TestEveryCrash|TestOneKeyIsLinearizable|TestKeyBehavesAsItsTwin' \
 		./backend ./backend/internal/keyring -rapid.checks=$(CHECKS)
+	APIKEYS_MODEL=large go test -count=1 -timeout 2h -v -run 'Population|ALeakHasEnded' ./cmd/apikeys/internal/operator
 
 .PHONY: chaos
 chaos: ## Torture a cluster for CHAOS_TIME (40m) and report into dist/chaos, as root for all faults; then kill leaders while INCIDENT_KEYS (20000) are replaced, restore as many, and cut off one of two regions for five minutes
