@@ -39,7 +39,7 @@ func TestDocsStateTheLimitsOfTheCode(t *testing.T) {
 	days := func(d time.Duration) int { return int(d / (24 * time.Hour)) }
 	for _, stated := range []struct{ page, text string }{
 		{"playbooks/rotation-broke-a-client.md", fmt.Sprintf("a key has up to %d characters, an imported one up to %d", len(longest), imported)},
-		{"how-to/import-keys.md", fmt.Sprintf("16 to %d printable characters", imported)},
+		{"reference/api-keys.md", fmt.Sprintf("16 to %d printable characters", imported)},
 		{"how-to/give-keys-to-customers.md", fmt.Sprintf("within %d days, or the `ttl` that you set, up to %d days", days(handoverLife), days(maxHandover))},
 		{"how-to/webhooks.md", fmt.Sprintf("A mount can have %d webhooks", webhook.MaxHooks)},
 		{"how-to/watch-a-rollover.md", fmt.Sprintf("stores the last %d instances of a key", maxInstances)},

@@ -57,7 +57,7 @@ func TestAForgottenServerIsNamed(t *testing.T) {
 
 	const network = "127.0.18.0/24" // of the forgotten server
 	var reminder string
-	for line := range strings.Lines(harness.ReadFile(t, "..", "docs", "how-to", "tell-your-customers.md")) {
+	for line := range strings.Lines(harness.ReadFile(t, "..", "docs", "how-to", "give-keys-to-customers.md")) {
 		if text, found := strings.CutPrefix(line, "> NETWORK "); found {
 			reminder, _, _ = strings.Cut(network+" "+text, "TIME")
 		}

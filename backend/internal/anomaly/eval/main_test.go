@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -27,13 +26,13 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the report into the page")
 
-// TestThePageHasTheReportOfTheCommand checks that docs/reference/anomaly-report.md has the
+// TestThePageHasTheReportOfTheCommand checks that README.md has the
 // report that the command prints now. "go test ./backend/internal/anomaly/eval -rewrite"
 // updates it. Read the diff before you commit it.
 func TestThePageHasTheReportOfTheCommand(t *testing.T) {
 	t.Parallel()
 	const begin, end = "<!-- report: begin -->\n", "<!-- report: end -->"
-	page := filepath.Join("..", "..", "..", "..", "docs", "reference", "anomaly-report.md")
+	const page = "README.md"
 	b, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
