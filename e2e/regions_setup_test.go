@@ -30,8 +30,9 @@ type region struct {
 	keys []atomic.Pointer[string]
 }
 
-func newRegion(m *mount, label string, customers int) *region {
+func newRegion(m *mount, label string) *region {
 	m.t.Helper()
+	const customers = 100
 	r := &region{mount: m, label: label, line: newLine(m.t, strings.TrimPrefix(m.srv.Addr, "http://")), keys: make([]atomic.Pointer[string], customers)}
 	m.write("config", fields("report_leak", true))
 	m.role("partner", "prefix", "tm_"+label, "overlap_period", "1h", "self_rotation", true, "leak_response", "revoke")

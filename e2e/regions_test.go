@@ -29,7 +29,7 @@ type twoRegions struct {
 // gateways. None may be refused. REGION_OUTAGE is for how many seconds one Vault is away; 300 is the full test.
 func TestTwoRegions(t *testing.T) {
 	t.Parallel()
-	w := &twoRegions{t: t, eu: newRegion(enable(t, ownRaft(t), "apikeys"), "eu", 100), us: newRegion(onDev(t), "us", 100)}
+	w := &twoRegions{t: t, eu: newRegion(enable(t, ownRaft(t), "apikeys"), "eu"), us: newRegion(onDev(t), "us")}
 	w.gateways = []*regionalGateway{startRegional(t, "frankfurt", w.eu, w.us), startRegional(t, "virginia", w.eu, w.us)}
 	for _, g := range w.gateways {
 		g.shows("/metrics", `apikeys_verifier_ready{vault="eu"} 1`)
@@ -220,7 +220,7 @@ func (w *twoRegions) euMoves() {
 // BenchmarkTwoVaultsBesideOne sends requests with known keys to a gateway with two Vaults and to one with one,
 // in turns, and compares the medians of their times.
 func BenchmarkTwoVaultsBesideOne(b *testing.B) {
-	eu, us := newRegion(onRaft(b), "eu", 100), newRegion(onDev(b), "us", 100)
+	eu, us := newRegion(onRaft(b), "eu"), newRegion(onDev(b), "us")
 	gateways := [2]*regionalGateway{startRegional(b, "one", us), startRegional(b, "two", eu, us)}
 	gateways[1].shows("/metrics", `apikeys_verifier_ready{vault="us"} 1`)
 	var times [2][]time.Duration
