@@ -4,6 +4,7 @@ package backend
 
 import (
 	"cmp"
+	"encoding/base64"
 	"fmt"
 	"maps"
 	"os"
@@ -59,6 +60,18 @@ func TestPoliciesLeadToWhatTheDocsSay(t *testing.T) {
 			}
 		})
 	}
+	t.Run("pipeline", func(t *testing.T) {
+		t.Parallel()
+		var p examplePolicy
+		rule := regexp.MustCompile(`(?s)path "apikeys/roles/\+/rotate".*?\n}`).Find(page)
+		if err := hclsimple.Decode("security.hcl", rule, nil, &p); err != nil {
+			t.Fatal(err)
+		}
+		w := newPolicyWalk(t, &p)
+		if w.from(w.start, nil, nil); w.walks == 0 || len(w.found) > 0 {
+			t.Errorf("in %d walks, the rule for a pipeline leads to %v", w.walks, w.found)
+		}
+	})
 }
 
 // examplePolicy is a Vault policy, as far as the examples use its language. No two of its paths overlap.
@@ -66,6 +79,7 @@ type examplePolicy struct {
 	Rules []struct {
 		Path         string              `hcl:"path,label"`
 		Capabilities []string            `hcl:"capabilities"`
+		Required     []string            `hcl:"required_parameters,optional"`
 		Allowed      map[string][]string `hcl:"allowed_parameters,optional"`
 		Denied       map[string][]string `hcl:"denied_parameters,optional"`
 	} `hcl:"path,block"`
@@ -87,7 +101,7 @@ func (p *examplePolicy) allows(s policyStep) bool {
 				return false
 			}
 		}
-		return true
+		return !slices.ContainsFunc(rule.Required, func(field string) bool { return s.body[field] == nil })
 	}
 	return false
 }
@@ -128,11 +142,13 @@ type policyWalk struct {
 }
 
 // newPolicyWalk prepares a mount on which others have worked: two keys in their overlap, whose claim
-// codes wait for a webhook, a leased key, and a weak imported one.
+// codes wait for a webhook, a leased key, a weak imported one with an incident, and a paused rotation without
+// an overlap. The walker has an export that is newer than the mount, as after the restore of a snapshot.
 func newPolicyWalk(t *testing.T, p *examplePolicy) *policyWalk {
 	t.Helper()
 	w := &policyWalk{t: t, inbox: newInbox(t), existing: map[string]string{}, found: map[string][]policyStep{}}
 	m := newMount(t)
+	m.still()
 	m.write("roles/trading", object{"overlap_period": "1h", "max_accepted_versions": 5, "self_rotation": true})
 	m.write("webhooks/acme", object{"url": "https://acme.invalid/", "deliver": "claim", "allow_private": true, "events": "version.activated", "enabled": false})
 	for name, outcome := range map[string]string{"acme": gotOwn, "globex": gotOther} {
@@ -142,8 +158,19 @@ func newPolicyWalk(t *testing.T, p *examplePolicy) *policyWalk {
 	leased := m.read("creds/trading")
 	w.existing[text(t, leased[fieldAPIKey])], w.existing[weakImport] = gotOther, gotOther
 	m.write("keys/weak", object{fieldRole: "trading", fieldImportKey: weakImport})
+	m.write("incidents/z", object{fieldSHA256: token.Sum(weakImport).Hex(), "mode": "decide"})
+	m.write("roles/other", object{"self_rotation": true})
+	m.write("roles/paused", nil)
+	w.existing[m.made("keys/initech", object{fieldRole: "paused"})] = gotOther
+	m.write("roles/paused/rotate", object{"overlap_period": 0})
+	m.write("roles/paused/rotate", object{fieldAction: actionPause})
 	m.tell()
 	w.start = m.memory.Clone()
+	ids := []string{m.keyID("acme"), m.keyID("weak")}
+	m.clock.Advance(time.Second)
+	m.rotate("acme", nil)
+	m.write("revoke/globex", object{"all": true, "rotate": true})
+	export := object{fieldBatchInput: m.export(), fieldGiveBack: true}
 
 	// An operation gets an empty body, unless it needs one to have an effect.
 	hook := object{"url": w.inbox.URL, "enabled": true}
@@ -158,11 +185,33 @@ func newPolicyWalk(t *testing.T, p *examplePolicy) *policyWalk {
 		"incidents/y":  {{"mode": "decide", "dry_run": true}},
 		"webhooks/new": {private, join2(private, object{"deliver": "claim"})}, "webhooks/acme": {hook, private, join2(private, object{"deliver": "claim"})},
 	}
+	for _, s := range []policyStep{
+		{path: "keys/acme", body: object{fieldRole: "other"}},
+		{path: "restore", body: export},
+		{path: "restore", body: join2(export, object{fieldDryRun: true}), variant: true},
+		{path: "inventory", body: object{fieldKeyIDs: ids}, variant: true},
+		{path: "lookup", body: object{fieldKeyIDs: ids}},
+		{path: "import", body: object{fieldCreate: true, fieldBatchInput: []object{
+			{fieldName: "acme", fieldRole: "trading"}, {fieldName: "new", fieldRole: "trading"},
+		}}, variant: true},
+		{path: "roles/paused/rotate", body: object{fieldAction: actionResume}, variant: true},
+		{path: "roles/paused/rotate", body: object{fieldAction: "stop"}, variant: true},
+		{path: "incidents/y", body: object{fieldSHA256: token.Sum(weakImport).Hex(), "mode": "replace"}, variant: true},
+		{path: "webhooks/acme", body: join2(private, object{"deliver": "event"}), variant: true},
+	} {
+		s.op = logical.UpdateOperation
+		// A request that the engine refuses would test nothing.
+		trial, stop := w.open(w.start, 0)
+		trial.write(s.path, overTheWire(t, s.body))
+		stop()
+		w.steps = append(w.steps, s)
+	}
+	special := len(w.steps)
 	for _, path := range m.Paths {
-		for _, name := range [][2]string{{"acme", "x"}, {"new", "y"}, {"globex", "x"}, {"weak", "x"}} {
+		for _, name := range [][2]string{{"acme", "x"}, {"new", "y"}, {"globex", "x"}, {"weak", "z"}} {
 			url := strings.NewReplacer("(?P<role>.+)", "trading", "(?P<name>.+)", name[0], "(?P<id>.+)", name[1]).Replace(path.Pattern)
 			url = target(url, text(t, leased[fieldKeyID]))
-			if slices.ContainsFunc(w.steps, func(s policyStep) bool { return s.path == url }) {
+			if slices.ContainsFunc(w.steps[special:], func(s policyStep) bool { return s.path == url }) {
 				continue
 			}
 			for op := range path.Operations {
@@ -270,6 +319,7 @@ func (w *policyWalk) settle(m *mount) {
 var (
 	anAPIKey   = regexp.MustCompile(`key_[0-9A-Za-z]{12}_[0-9A-Za-z]{38}|` + weakImport)
 	aClaimCode = regexp.MustCompile(`claim_\d+_[\w-]{43}`)
+	aSavedKey  = regexp.MustCompile(`"saved":"([\w-]+)"`)
 )
 
 // secretsIn returns the keys that the walker has got with an answer, with messages, and for the claim codes in both.
@@ -281,6 +331,10 @@ func (w *policyWalk) secretsIn(m *mount, a *answer, walk []policyStep) []string 
 	}
 	w.inbox.got = nil
 	w.inbox.mu.Unlock()
+	for _, saved := range aSavedKey.FindAllStringSubmatch(toJSON(a.data), -1) {
+		decoded, _ := base64.RawURLEncoding.DecodeString(saved[1])
+		said += string(decoded)
+	}
 	if strings.Contains(said, token.Sum(weakImport).Fingerprint()) {
 		w.note(gotDigest, walk)
 	}

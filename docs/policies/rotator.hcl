@@ -3,8 +3,9 @@
 #
 # It cannot create, change or delete keys or roles. It sees the keys that it rotates, also
 # with response wrapping. It can end all older versions of a key, or of a whole role, at
-# once (overlap_period=0, retire with force), so that their clients are refused. To limit
-# both, see "Permissions" in docs/explanation/security.md.
+# once (overlap_period=0, retire with force), so that their clients are refused. It can also
+# pause, resume and stop a rotation of a role that somebody else has started. To limit all
+# this, see "Permissions" in docs/explanation/security.md.
 
 path "apikeys/rotate/+" {
   capabilities = ["update"]
