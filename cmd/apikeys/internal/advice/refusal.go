@@ -18,8 +18,8 @@ import (
 // recent is how long after a refusal the client may still need help.
 const recent = 24 * time.Hour
 
-// wrongSecret is the text about an API key that has only the id of a key.
-const wrongSecret = "An API key has the id of %s and none of its secrets: it is mistyped, cut off or forged, or its version was lost when a snapshot was restored."
+// onlyTheID is the text about an API key that has only the id of a key.
+const onlyTheID = "An API key has the id of %s and none of its secrets: it is mistyped, cut off or forged, or its version was lost when a snapshot was restored."
 
 // Explain returns the reasons why a key is refused now, why its client was refused lately although the
 // key is accepted, or why it will be. If a webhook has not delivered the code for a new version, it also
@@ -103,7 +103,7 @@ func (a *Advisor) accepted(id *engine.Identity, last time.Time, old int) string 
 	text := fmt.Sprintf("%s is accepted with version %d", id.Name, id.Current)
 	switch {
 	case id.Code == "MALFORMED" || id.Code == "NOT_FOUND":
-		return fmt.Sprintf(wrongSecret, id.Name)
+		return fmt.Sprintf(onlyTheID, id.Name)
 	case id.Code != "VALID" && id.Code != "FORBIDDEN_SOURCE": // only an old engine says this without what helps
 		return fmt.Sprintf("%s is refused with %s. %s", id.Name, id.Code, unknownHelp)
 	case id.Code != "VALID":
@@ -216,7 +216,7 @@ func (a *Advisor) cause(k *engine.KeyDetail, code string, r *engine.Refusal, who
 		}
 		return fmt.Sprintf("A client of %s still uses version %d, which has fewer scopes since its overlap ended.", k.Name, r.Version)
 	case "NOT_FOUND", "MALFORMED":
-		return fmt.Sprintf(wrongSecret, k.Name)
+		return fmt.Sprintf(onlyTheID, k.Name)
 	}
 	return fmt.Sprintf("%s was refused, and the verifier did not report why.", k.Name)
 }
