@@ -87,7 +87,7 @@ func newVault(settings Vault, log *slog.Logger, metrics prometheus.Registerer) (
 	}
 	metrics.MustRegister(verifierprom.NewCollector(v))
 	return &vault{
-		label: settings.Label, verifier: v, logIn: client.Run, customers: client,
+		label: settings.Label, verifier: v, logIn: client.Run, customers: anyRelease{client},
 		leaks: &githubleaks.Mount{Records: verifier.OnVault(client), Reports: reports},
 	}, nil
 }

@@ -3,10 +3,13 @@
 package gateway
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"net/http"
 	"strings"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/handover"
 )
 
 // reply is the answer of a Vault to the request of a customer, or the reason why there is none.
@@ -18,6 +21,23 @@ type reply struct {
 
 // notHeld is the answer of the engine to a key that it does not accept, whatever the reason.
 const notHeld = "api_key is not a key that can be replaced here: it is unknown, has ended, or may not be used from this address, or its role does not allow it"
+
+// anyRelease is a Vault whose engine may be older than the gateway.
+type anyRelease struct{ handover.Vault }
+
+// Forward sends a claim once more without its request_id if the engine does not know that field. The page
+// would take the refusal for that of a used link.
+func (v anyRelease) Forward(ctx context.Context, path string, object []byte, from string) (int, []byte, error) {
+	status, answer, err := v.Vault.Forward(ctx, path, object, from)
+	if path != "claim" || status != http.StatusBadRequest || !bytes.Contains(answer, []byte(`\"request_id\" is not a field of this path`)) {
+		return status, answer, err
+	}
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(object, &fields) // the handover listener passes on only objects
+	delete(fields, "request_id")
+	object, _ = json.Marshal(fields)
+	return v.Vault.Forward(ctx, path, object, from)
+}
 
 // Forward implements handover.Vault for several Vaults. A request with a key goes to the Vault of that
 // key, a report of leaks to the Vaults of its keys, and a claim code, which has no prefix, to all.
