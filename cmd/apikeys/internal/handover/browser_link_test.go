@@ -85,6 +85,16 @@ func TestACustomerFollowsALinkInABrowser(t *testing.T) {
 	sees("problem", "This key ended on ")
 	waitFor(t, b, `((r) => r.top >= 0 && r.top < innerHeight)(document.getElementById("problem").getBoundingClientRect())`, "true")
 
+	// A key with a maximum age does not wait for the first use of the new one.
+	s.write("roles/aging", map[string]any{"self_rotation": true, "overlap_period": "7d", "version_ttl": "30d"})
+	aging := fmt.Sprint(s.write("keys/aging", map[string]any{"role": "aging"})["api_key"])
+	b.Run(`document.getElementById("mine").select()`)
+	b.Type(aging + harness.KeyEnter)
+	sees("until", "This key works until")
+	b.Click("#replace")
+	expires, _ := time.Parse(time.RFC3339, fmt.Sprint(s.write("lookup-self", map[string]any{"api_key": aging})["expire_time"]))
+	sees("former", "and 7 days more, but not after "+expires.Format("2 January 2006 at 15:04 UTC."))
+
 	// The requests of the page work, wherever the gateway reads keys, and whatever is in a key.
 	programs := map[string][]string{
 		"curl":       {harness.Tool(t, "sh", "it is part of each system"), "-c"},

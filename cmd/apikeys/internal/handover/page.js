@@ -50,10 +50,13 @@ function span(seconds) {
   return `${seconds} seconds`;
 }
 
-// oldKey says until when the key before that of an answer works.
-function oldKey(answer) {
+// oldKey says until when the key before that of an answer works. expires is its own end, if it has one.
+function oldKey(answer, expires) {
   if (answer.overlap_ends) return `Your old key works until ${date(answer.overlap_ends)}.`;
-  if ("overlap_period" in answer) return `Your old key works until you use the new one, and ${span(answer.overlap_period)} more. A test counts as use.`;
+  if ("overlap_period" in answer) {
+    const limit = expires ? `, but not after ${date(expires)}` : "";
+    return `Your old key works until you use the new one, and ${span(answer.overlap_period)} more${limit}. A test counts as use.`;
+  }
   return "If you have an older key, replace it with this one now.";
 }
 
@@ -65,10 +68,10 @@ function fitKey() {
 }
 addEventListener("resize", fitKey);
 
-function present(answer) {
+function present(answer, oldExpires) {
   element("name").textContent = answer.name ? ` for ${answer.name}` : "";
   element("key").value = answer.api_key;
-  element("former").textContent = oldKey(answer);
+  element("former").textContent = oldKey(answer, oldExpires);
   if (element("examples")) {
     for (const [id, text] of Object.entries(examples(answer.api_key, element("examples").dataset))) element(id).textContent = text;
   }
@@ -134,6 +137,8 @@ function notHeld(reason) {
   return `This key cannot be checked or replaced here. It may be incomplete or expired, or ${provider} replaces it for you. If in doubt, ask ${provider}.`;
 }
 
+let checkedExpires;
+
 function forgetCheck() {
   element("until").textContent = "";
   element("replace").hidden = true;
@@ -146,6 +151,7 @@ element("check").addEventListener("submit", async (event) => {
   const key = element("mine").value;
   const found = await ask(element("look"), "lookup-self", { api_key: key }, notHeld);
   if (!found || key !== element("mine").value) return;
+  checkedExpires = found.expire_time;
   const overlap = new Date(found.overlap_ends) < new Date() ? found.accepted_until : found.overlap_ends;
   const [end] = [overlap, found.expire_time].filter(Boolean).sort();
   element("until").textContent = end
@@ -166,7 +172,7 @@ element("replace").addEventListener("click", async () => {
   });
   if (!answer) return;
   forgetCheck();
-  present(answer);
+  present(answer, checkedExpires);
 });
 
 // Another link in the same tab changes only what is behind the #.
