@@ -53,9 +53,9 @@ tests:
         values: 0x60
       - series: apikeys_verifier_feed_age_seconds{job="apikeys-gateway",instance="never"}
         values: -1x60
-      - series: apikeys_verifier_ready{job="apikeys-gateway",instance="loses"}
+      - series: apikeys_verifier_ready{job="apikeys-gateway",instance="loses",vault="us"}
         values: 1x19 0x40
-      - series: apikeys_verifier_feed_age_seconds{job="apikeys-gateway",instance="loses"}
+      - series: apikeys_verifier_feed_age_seconds{job="apikeys-gateway",instance="loses",vault="us"}
         values: 1x9 0+60x50
     alert_rule_test:
       - eval_time: 5m
@@ -70,18 +70,18 @@ tests:
       - eval_time: 15m
         alertname: ApikeysEdgeFeedLate
         exp_alerts:
-          - exp_labels: {severity: warning, job: apikeys-gateway, instance: loses}
+          - exp_labels: {severity: warning, job: apikeys-gateway, instance: loses, vault: us}
             exp_annotations:
-              summary: loses has not heard from Vault for 5m 0s
+              summary: loses has not heard from Vault us for 5m 0s
               description: Known keys pass until max_stale is over, revoked ones among them. New keys are answered 503.
               runbook_url: https://github.com/vault-apikeys/vault-plugin-secrets-apikeys/blob/main/docs/how-to/monitor-with-prometheus.md#apikeysedgefeedlate
       - {eval_time: 25m, alertname: ApikeysEdgeFeedLate}
       - eval_time: 25m
         alertname: ApikeysEdgeNotReady
         exp_alerts:
-          - exp_labels: {severity: critical, job: apikeys-gateway, instance: loses}
+          - exp_labels: {severity: critical, job: apikeys-gateway, instance: loses, vault: us}
             exp_annotations:
-              summary: loses cannot verify API keys
+              summary: loses cannot verify API keys of Vault us
               description: It has never reached Vault, or not for longer than max_stale. Requests are answered 503.
               runbook_url: https://github.com/vault-apikeys/vault-plugin-secrets-apikeys/blob/main/docs/how-to/monitor-with-prometheus.md#apikeysedgenotready
           - exp_labels: {severity: critical, job: apikeys-gateway, instance: never}

@@ -25,7 +25,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.instance }} cannot verify API keys'
+          summary: '{{ $labels.instance }} cannot verify API keys{{ with $labels.vault }} of Vault {{ . }}{{ end }}'
           description: It has never reached Vault, or not for longer than max_stale. Requests are answered 503.
           runbook_url: https://github.com/vault-apikeys/vault-plugin-secrets-apikeys/blob/main/docs/how-to/monitor-with-prometheus.md#apikeysedgenotready
 
@@ -38,7 +38,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} has not heard from Vault for {{ $value | humanizeDuration }}'
+          summary: '{{ $labels.instance }} has not heard from Vault{{ with $labels.vault }} {{ . }}{{ end }} for {{ $value | humanizeDuration }}'
           description: Known keys pass until max_stale is over, revoked ones among them. New keys are answered 503.
           runbook_url: https://github.com/vault-apikeys/vault-plugin-secrets-apikeys/blob/main/docs/how-to/monitor-with-prometheus.md#apikeysedgefeedlate
 
