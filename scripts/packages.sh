@@ -42,9 +42,11 @@ fi
 
 # Terraform applies its example with the Vault provider, which Debian does not have.
 providers=${APIKEYS_CACHE:-$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/.cache}/terraform
-if [ ! -d "$providers/plugins" ] && command -v terraform >/dev/null && command -v micromamba >/dev/null; then
-	micromamba create -q -y -p "$providers" -c conda-forge 'terraform-provider-vault>=5.8' >/dev/null ||
-		echo "There is no Vault provider for Terraform, so its test will say SKIP." >&2
+if ! command -v terraform >/dev/null; then
+	echo "SKIP applying the example for Terraform: there is no terraform" >&2
+elif [ ! -d "${TERRAFORM_PROVIDERS:-$providers/plugins}" ]; then
+	timeout 180 micromamba create -q -y -p "$providers" -c conda-forge 'terraform-provider-vault>=5.8' >/dev/null ||
+		echo "SKIP applying the example for Terraform: its Vault provider needs micromamba and conda-forge, or TERRAFORM_PROVIDERS" >&2
 fi
 command -v flock >/dev/null || missing+=(util-linux)
 # The metrics are scraped, and the alert rules checked, by the real ones.
