@@ -14,6 +14,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/verifiers"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/webhook"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
@@ -37,10 +38,19 @@ func TestDocsStateTheLimitsOfTheCode(t *testing.T) {
 	}
 	byDefault := role.New("r")
 	days := func(d time.Duration) int { return int(d / (24 * time.Hour)) }
+	aDay := func(d time.Duration) string { return strings.Replace(d.String(), "24h0m0s", "a day", 1) }
+	config := store.DefaultConfig()
 	for _, stated := range []struct{ page, text string }{
 		{"playbooks/rotation-broke-a-client.md", fmt.Sprintf("a key has up to %d characters, an imported one up to %d", len(longest), imported)},
 		{"reference/api-keys.md", fmt.Sprintf("16 to %d printable characters", imported)},
 		{"how-to/give-keys-to-customers.md", fmt.Sprintf("within %d days, or the `ttl` that you set, up to %d days", days(handoverLife), days(maxHandover))},
+		{"how-to/create-rotate-revoke.md", "switch to a new key, " + aDay(byDefault.OverlapPeriod) + " by default"},
+		{"how-to/create-rotate-revoke.md", fmt.Sprintf("by default up to %d days after the rotation", days(byDefault.MaxOverlapPeriod))},
+		{"how-to/create-rotate-revoke.md", "until " + aDay(byDefault.RollbackWindow) + " after the old key has ended"},
+		{"how-to/list-keys.md", fmt.Sprintf("deleted after %d days", days(config.EvidenceRetention))},
+		{"how-to/customers-and-plans.md", fmt.Sprintf("%d days by default", days(config.UsageRetention))},
+		{"how-to/report-leaks.md", fmt.Sprintf("| `%s` | is accepted until an operator decides. This is the default |", byDefault.LeakResponse)},
+		{"reference/versions-and-states.md", fmt.Sprintf("last %d values of `request_id`, each for %.0f hours", keyring.RequestLimit, keyring.RequestLife.Hours())},
 		{"how-to/webhooks.md", fmt.Sprintf("A mount can have %d webhooks", webhook.MaxHooks)},
 		{"how-to/watch-a-rollover.md", fmt.Sprintf("stores the last %d instances of a key", maxInstances)},
 		{"reference/versions-and-states.md", fmt.Sprintf("up to %d versions or %d KiB per key", keyring.RetainLimit, keyring.EntryLimit>>10)},
