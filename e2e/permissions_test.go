@@ -130,8 +130,21 @@ func TestKeysReachOnlyThoseWhoMayHaveThem(t *testing.T) {
 		pipeline := m.with(service, blockOf(t, security, "apikeys/roles/+/rotate"))
 		pipeline.refuses(forbidden, http.MethodPost, "rotate/globex", fields())
 		pipeline.refuses(forbidden, http.MethodPost, "roles/trading/rotate", fields("overlap_period", 0))
+		pipeline.refuses(forbidden, http.MethodPost, "roles/trading/rotate", fields("action", "resume"))
 		if a := pipeline.call(http.MethodPost, "roles/trading/rotate", fields("keys", "globex")); !a.ok() || strings.Contains(a.text, "api_key") {
 			t.Errorf("the pipeline is answered %s", a.text)
+		}
+	})
+
+	t.Run("export", func(t *testing.T) {
+		exporter := furnished(t).with(service, policy(t, "export"))
+		keys := exporter.write("inventory", fields())["keys"]
+		exporter.write("restore", fields("batch_input", keys, "dry_run", true))
+		exporter.refuses(forbidden, http.MethodPost, "restore", fields("batch_input", keys))
+		for _, dryRun := range []any{false, nil, "", []any{}} { // servers differ in how they compare a list
+			if exporter.call(http.MethodPost, "restore", fields("batch_input", keys, "dry_run", dryRun)).ok() {
+				t.Errorf("the exporter can restore with dry_run=%#v", dryRun)
+			}
 		}
 	})
 
