@@ -57,7 +57,7 @@ func (vs *vaults) Forward(ctx context.Context, path string, object []byte, from 
 			APIKey string `json:"api_key"`
 		}
 		_ = json.Unmarshal(object, &request) // what is no text belongs to no key
-		r = refusedReply(http.StatusBadRequest, notHeld)
+		r = refusedReply(notHeld)
 		if v := vs.of(request.APIKey); v != nil {
 			r = forwardAll(ctx, path, map[*vault][]byte{v: object}, from, true)
 		}
@@ -97,7 +97,7 @@ func (vs *vaults) reportLeak(ctx context.Context, object []byte, from string) re
 	}
 	lines, received := vs.divide(texts)
 	if received == 0 {
-		return refusedReply(http.StatusBadRequest, "tokens is required: a list of API keys, or a text with commas or line breaks between them")
+		return refusedReply("tokens is required: a list of API keys, or a text with commas or line breaks between them")
 	}
 	bodies := map[*vault][]byte{}
 	for v, own := range lines {
@@ -134,7 +134,7 @@ func (vs *vaults) divide(texts []string) (lines map[*vault][]string, keys int) {
 }
 
 // refusedReply returns an error in the form of Vault's.
-func refusedReply(status int, text string) reply {
+func refusedReply(text string) reply {
 	body, _ := json.Marshal(map[string][]string{"errors": {text}})
-	return reply{status: status, body: body}
+	return reply{status: http.StatusBadRequest, body: body}
 }

@@ -5,7 +5,6 @@ package gateway
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -27,12 +26,12 @@ func TestALinkWorksWithAnEngineThatHasNoRequestID(t *testing.T) {
 			_ = json.NewDecoder(r.Body).Decode(&asked)
 			answer := reply{status: http.StatusOK, body: fmt.Appendf(nil, `{"data":{"api_key":"key of %s"}}`, code)}
 			if _, has := asked["request_id"]; has && older {
-				answer = refusedReply(http.StatusBadRequest, `"request_id" is not a field of this path; accepted: code`)
+				answer = refusedReply(`"request_id" is not a field of this path; accepted: code`)
 			} else if asked["code"] != code || !has && !older {
-				answer = refusedReply(http.StatusBadRequest, "code is not a claim that can be redeemed")
+				answer = refusedReply("code is not a claim that can be redeemed")
 			}
 			w.WriteHeader(answer.status)
-			_, _ = io.WriteString(w, string(answer.body))
+			_, _ = w.Write(answer.body)
 		}))
 		t.Cleanup(server.Close)
 		v, err := newVault(Vault{
