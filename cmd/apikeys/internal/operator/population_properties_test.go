@@ -130,6 +130,9 @@ func (p *population) hiddenBy(c *client, version int) string {
 			if number > version && at.After(c.accepted[version]) {
 				return "a client puts an old key back, and does not come again"
 			}
+			if number > version && c.accepted[version].Sub(at) < time.Minute {
+				return "a client that shares its source has used both versions in its last minute"
+			}
 		}
 	}
 	return ""
