@@ -96,6 +96,7 @@ func (b *Backend) identify(ctx context.Context, c *call) (*logical.Response, err
 		verified = answerOf(k, verdict, now)
 		if verdict.Code == record.CodeForbiddenSource && !query.SourceIP.IsValid() {
 			c.warn("the key is bound to addresses: give the source_ip of a request to learn how it is answered")
+			id.Remedy = remedyOf(s.OfAccepted())
 		} else if verdict.Code != record.CodeValid && k.Deleted.IsZero() {
 			lacks := missingScopes(verdict.Scopes, query.Scopes)
 			one := s.Judge(refusals.Refusal{Code: verdict.Code, Version: verdict.Version, SourceIP: query.SourceIP, Scopes: lacks, Last: now})
@@ -109,6 +110,7 @@ func (b *Backend) identify(ctx context.Context, c *call) (*logical.Response, err
 	}
 	if k.Deleted.IsZero() { // the use of a deleted key is not counted
 		judged := c.judged(s)
+		id.CodeSent = s.OfAccepted().Sent // whatever refuses the key now
 		id.RoleEnabled, id.Refusals, id.Since = new(!s.Role.Disabled), c.refusalsByCode(s, judged), c.refusals.Since(now)
 		if v := refusals.MostUrgent(judged); v != nil && v.Attention.Before(refusals.Attention(id.Attention)) {
 			id.Attention = string(v.Attention)
