@@ -69,6 +69,9 @@ func (f *File) item(cells map[string]string, row *Row) (item map[string]any, fau
 			item["expire_time"], row.EndsBlocked = blocked, true
 		}
 	}
+	if scopeObject.MatchString(get(FieldScopes)) {
+		return nil, "scopes: they must be a list, and not names with values"
+	}
 	if scopes := scopesIn(get(FieldScopes)); len(scopes) > 0 {
 		item["scopes"] = scopes
 	}
@@ -143,6 +146,9 @@ func (f *File) addEnds(item map[string]any, cells map[string]string) (fault stri
 	item["import_previous_expire_time"] = ends[1:]
 	return ""
 }
+
+// scopeObject matches an object of JSON or Python. Its names are no scopes: {"admin": false}.
+var scopeObject = regexp.MustCompile(`\{\s*("[^"]*"|'[^']*')\s*:`)
 
 // scopesIn returns the scopes in a cell: a plain list, or one of JSON, Python or PostgreSQL. There are none, so that
 // the key has those of its role, if the cell says all or nothing.

@@ -47,6 +47,10 @@ func TestTheSameFileWithANewContact(t *testing.T) {
 		t.Errorf("the key has %v", kept)
 	}
 	o.imports("Company;API key;E-Mail\nMega Co.;"+secret+"another;x@mega.example\n", "-update", 2, "the engine has another key for mega-co")
+	o.write("keys/mega-co", object{"custom_metadata": object{"contact": "new@mega.example"}})
+	if code, out, errs := typed("why Mega,Co.", ""); code != 0 || !strings.Contains(errs, "is mega-co.") {
+		t.Errorf("a key that has lost the name of its customer: exit %d\n%s%s", code, out, errs)
+	}
 }
 
 func TestNewCustomersFromAList(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/advice"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/imports"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/leaks"
 )
 
@@ -66,6 +67,12 @@ func namedKey(ctx context.Context, s *session, text string) (string, error) {
 		return text, nil
 	}
 	found, err := customerKey(ctx, s, text)
+	if derived := imports.KeyName(text); err == nil && found == "" && derived != "" && derived != text {
+		// A write of custom_metadata removes the customer's own name, after which an import has named the key.
+		if k, err := s.engine.Key(ctx, derived); err == nil && k.Customer() == "" {
+			found = derived
+		}
+	}
 	if err != nil || found == "" {
 		return text, err
 	}
