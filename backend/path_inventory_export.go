@@ -67,7 +67,7 @@ func (b *Backend) exportKeys(ctx context.Context, c *call) (*logical.Response, e
 		}
 		one, err := c.exportKey(ctx, id)
 		if errors.Is(err, store.ErrDamaged) {
-			c.warn(fmt.Sprintf("the key %s is missing, because its stored entry cannot be read", id))
+			export.Damaged = append(export.Damaged, id)
 			continue
 		}
 		if err != nil {

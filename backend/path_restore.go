@@ -69,39 +69,44 @@ func (b *Backend) restore(ctx context.Context, c *call) (*logical.Response, erro
 		b.pause(ctx, pause)
 		return err
 	})
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(importParallel)
-	for i, e := range exports {
-		group.Go(func() (err error) {
-			defer func() {
-				if b.recovered(recover(), "a request", string(c.req.Operation)) {
-					err = errInternal
-				}
-			}()
-			if e.Imported && c.flag(fieldGiveBack) && !c.flag(fieldDryRun) {
-				if err := wait(); err != nil {
-					return err
-				}
+	apply := func(ctx context.Context, i int, e *keyring.Key) (err error) {
+		defer func() {
+			if b.recovered(recover(), "a request", string(c.req.Operation)) {
+				err = errInternal
 			}
-			done, err := c.keeper.CatchUp(ctx, lifecycle.CatchUp{
-				Export: e, GiveBack: c.flag(fieldGiveBack), DryRun: c.flag(fieldDryRun), Deleted: deleted[e.ID], Cause: cause,
-			})
-			if errors.Is(err, store.ErrDamaged) {
-				done, err = lifecycle.CaughtUp{Problem: "its stored entry, or that of its role, cannot be read"}, nil
+		}()
+		if e.Imported && c.flag(fieldGiveBack) && !c.flag(fieldDryRun) {
+			if err := wait(); err != nil {
+				return err
 			}
-			c.unknownIDs.Remove(e.ID)
-			one := response.RestoredKey{
-				Taken: done.Taken, Given: done.Given, Missing: done.Missing, Unstored: done.Unstored, LinkLost: done.LinkLost, Problem: done.Problem,
-			}
-			if !reflect.ValueOf(one).IsZero() {
-				one.KeyID, one.Name = e.ID, cmp.Or(e.Name, done.Name)
-				results[i] = one
-			}
-			return err
+		}
+		done, err := c.keeper.CatchUp(ctx, lifecycle.CatchUp{
+			Export: e, GiveBack: c.flag(fieldGiveBack), DryRun: c.flag(fieldDryRun), Deleted: deleted[e.ID], Cause: cause,
 		})
+		if errors.Is(err, store.ErrDamaged) {
+			done, err = lifecycle.CaughtUp{Problem: "its stored entry, or that of its role, cannot be read"}, nil
+		}
+		c.unknownIDs.Remove(e.ID)
+		one := response.RestoredKey{
+			Taken: done.Taken, Given: done.Given, Missing: done.Missing, Unstored: done.Unstored, LinkLost: done.LinkLost, Problem: done.Problem,
+		}
+		if !reflect.ValueOf(one).IsZero() {
+			one.KeyID, one.Name = e.ID, cmp.Or(e.Name, done.Name)
+			results[i] = one
+		}
+		return err
 	}
-	if err := group.Wait(); err != nil {
-		return nil, err
+	for _, live := range []bool{false, true} { // others may have taken the names and the imported tokens of deleted keys
+		group, ctx := errgroup.WithContext(ctx)
+		group.SetLimit(importParallel)
+		for i, e := range exports {
+			if e.Deleted.IsZero() == live {
+				group.Go(func() error { return apply(ctx, i, e) })
+			}
+		}
+		if err := group.Wait(); err != nil {
+			return nil, err
+		}
 	}
 	return responseOf(response.Restored{Keys: slices.DeleteFunc(results, func(one response.RestoredKey) bool { return one.KeyID == "" })}), nil
 }
@@ -142,8 +147,8 @@ func (c *call) deletedAmong(ctx context.Context, exports []*keyring.Key) (map[st
 			return nil, err
 		}
 		if k == nil && e.Deleted.IsZero() {
-			if deleted[e.ID] = false; q.From.IsZero() || e.Recorded.Before(q.From) {
-				q.From = e.Recorded
+			if deleted[e.ID] = false; q.From.IsZero() || e.CreatedTime.Before(q.From) {
+				q.From = e.CreatedTime // all its versions may have ended long before its last change
 			}
 		}
 	}

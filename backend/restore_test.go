@@ -188,6 +188,11 @@ func TestARestoreRevivesNoKeyAndRefusesNoClient(t *testing.T) {
 		}
 		results := c.catchUp(export, object{fieldGiveBack: true})
 		compare("after giving back "+results, true)
+		for name := range c.tokens {
+			if c.request(logical.ReadOperation, "keys/"+name, nil).status == http.StatusOK && strings.Count(c.states(name), "active") > 1 {
+				t.Fatalf("%s has the versions %s, after %s", name, c.states(name), results)
+			}
+		}
 		if again := c.catchUp(export, object{fieldGiveBack: true}); strings.Contains(again, `"taken"`) || strings.Contains(again, `"given"`) {
 			t.Fatalf("the second run changes %s, after %s", again, results)
 		}
@@ -238,6 +243,153 @@ func TestARestoreVoidsLinksAndDeliversKeys(t *testing.T) {
 	forged := maps.Clone(aMap(t, export[0]))
 	forged[fieldKeyID] = aMap(t, export[1])[fieldKeyID]
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, restorePattern, object{fieldBatchInput: []any{forged}}, "was not exported from this mount")
+}
+
+// TestWhatHappensBetweenARestoreAndItsRepair lets holders, the schedule and leases go on before the export is applied.
+func TestWhatHappensBetweenARestoreAndItsRepair(t *testing.T) {
+	t.Parallel()
+	// story returns a mount with the key acme, and a function that exports it and restores a snapshot. What that returns applies the export.
+	story := func(t *testing.T, role object) (m *mount, first string, restore func(snapshot) (*mount, func() string)) {
+		t.Helper()
+		t.Parallel()
+		m = newMount(t)
+		m.selfRole(role)
+		return m, m.key("acme", nil), func(saved snapshot) (*mount, func() string) {
+			export := m.export()
+			slices.Reverse(export) // the order within a request does not matter
+			next := m.restored(saved)
+			return next, func() string {
+				return toJSON(next.write(restorePattern, object{fieldBatchInput: export, fieldGiveBack: true}))
+			}
+		}
+	}
+	after := func(m *mount) snapshot {
+		defer m.clock.Advance(time.Minute)
+		return m.snapshot()
+	}
+	for name, leaked := range map[string]bool{"leaked": true, "revoked": false} {
+		t.Run("a "+name+" key is exchanged for a new one", func(t *testing.T) {
+			m, first, restore := story(t, object{"retrievable": true})
+			saved := after(m)
+			m.write("revoke/acme", object{fieldVersion: 1, fieldCompromised: leaked, fieldRotate: true})
+			second := text(t, m.read("static-creds/acme")[fieldAPIKey])
+			m, repair := restore(saved)
+			got := text(t, m.exchange(first)[fieldAPIKey])
+			m.wantCodes("VALID", got)
+			m.pass(2 * time.Minute)
+			m.wantStates("acme", "retiring active")
+			repair()
+			m.pass(2 * time.Hour)
+			m.wantCodes(map[bool]string{true: "COMPROMISED", false: "REVOKED"}[leaked]+" VALID", got, second)
+		})
+	}
+	t.Run("a leaked key is exchanged for the active one", func(t *testing.T) {
+		m, first, restore := story(t, nil)
+		second := m.rotate("acme", nil)
+		saved := after(m)
+		m.write("revoke/acme", object{fieldVersion: 1, fieldCompromised: true})
+		m, repair := restore(saved)
+		m.exchange(first)
+		if results := repair(); !strings.Contains(results, `"missing":[2]`) {
+			t.Errorf("the client is not listed: %s", results)
+		}
+		m.wantCodes("COMPROMISED COMPROMISED", first, second)
+	})
+	t.Run("a key that had been ended rotates", func(t *testing.T) {
+		m, _, restore := story(t, object{fieldRotationPeriod: "3h"})
+		saved := after(m)
+		m.write("revoke/acme", object{fieldAll: true, fieldForce: true})
+		m, repair := restore(saved)
+		m.pass(3*time.Hour + 20*time.Minute)
+		repair()
+		m.pass(4 * time.Hour)
+		m.wantStates("acme", "revoked revoked")
+	})
+	t.Run("a rotation that had been cancelled takes effect", func(t *testing.T) {
+		m, first, restore := story(t, nil)
+		m.rotate("acme", object{fieldActivationDelay: "20m"})
+		saved := after(m)
+		m.write("revoke/acme", object{fieldVersion: 2})
+		m, repair := restore(saved)
+		m.pass(30 * time.Minute)
+		repair()
+		m.pass(2 * time.Hour)
+		m.wantCodes("VALID", first)
+	})
+	t.Run("the export has forgotten a version", func(t *testing.T) {
+		m, first, restore := story(t, object{"max_versions": 4})
+		saved := after(m)
+		for version := 1; version <= 6; version++ {
+			m.write("revoke/acme", object{fieldVersion: version, fieldRotate: true})
+		}
+		m, repair := restore(saved)
+		if repair(); m.code(first) == "VALID" {
+			t.Error("its API key is accepted")
+		}
+	})
+	t.Run("a new key had leaked, and was deleted", func(t *testing.T) {
+		m, _, restore := story(t, nil)
+		saved, leaked := after(m), m.key("new", nil)
+		m.write("revoke/new", object{fieldAll: true, fieldCompromised: true, fieldForce: true})
+		m.request(logical.DeleteOperation, "keys/new", nil)
+		m, repair := restore(saved)
+		repair()
+		m.wantCodes("COMPROMISED", leaked)
+	})
+	t.Run("a key without versions is deleted", func(t *testing.T) {
+		m, _, restore := story(t, nil)
+		m.write("revoke/acme", object{fieldAll: true, fieldForce: true})
+		m.clock.Advance(time.Hour)
+		m.write("keys/acme", object{fieldEnabled: false})
+		m, repair := restore(after(m))
+		m.request(logical.DeleteOperation, "keys/acme", nil)
+		if results := repair(); m.request(logical.ReadOperation, "keys/acme", nil).status == http.StatusOK {
+			t.Errorf("it is back: %s", results)
+		}
+	})
+	t.Run("a lease is renewed", func(t *testing.T) {
+		m, _, restore := story(t, object{"ttl": "1h", "max_ttl": "9h"})
+		leased, _, lease := m.lease()
+		m, repair := restore(after(m))
+		m.clock.Advance(40 * time.Minute)
+		m.renew(lease, time.Hour)
+		m.clock.Advance(40 * time.Minute)
+		repair()
+		m.wantCodes("VALID", leased)
+	})
+	t.Run("addresses are narrowed", func(t *testing.T) {
+		m, _, restore := story(t, nil)
+		saved := after(m)
+		m.write("keys/acme", object{fieldBoundCIDRs: "10.0.0.0/8,192.0.2.0/24"})
+		m, repair := restore(saved)
+		m.write("keys/acme", object{fieldBoundCIDRs: "10.1.0.0/16"})
+		if repair(); !same(m.read("keys/acme")[fieldBoundCIDRs], []any{"10.1.0.0/16"}) {
+			t.Errorf("the repair allows %v", m.read("keys/acme")[fieldBoundCIDRs])
+		}
+	})
+	t.Run("an imported key had got another name", func(t *testing.T) {
+		m, _, restore := story(t, nil)
+		const legacy = "legacy-0123456789-moved"
+		m.write("keys/former", object{fieldRole: "r", fieldImportKey: legacy})
+		saved := after(m)
+		m.request(logical.DeleteOperation, "keys/former", nil)
+		m.write("keys/present", object{fieldRole: "r", fieldImportKey: legacy})
+		m, repair := restore(saved)
+		repair()
+		m.wantStates("present", "active")
+	})
+}
+
+func TestAnExportNamesTheKeysThatItCannotRead(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.role(nil)
+	m.key("acme", nil)
+	id := m.keyID("acme")
+	m.damage("acme", "{")
+	if got := m.reopen().write(inventoryPattern, nil); !same(got["damaged"], []any{id}) {
+		t.Errorf("the export is %v", got)
+	}
 }
 
 // TestACopyOfAMountWaits starts the storage of production on a server without its site.

@@ -9,6 +9,8 @@ type Export struct {
 	Keys []SavedKey `json:"keys" sent:"always" help:"The keys of this page, or those in key_ids, for restore."`
 	Next string     `json:"next" help:"Pass this as after to get the next page. Absent on the last page."`
 
+	Damaged []string `json:"damaged" help:"Ids of the keys that are missing, because their stored entries cannot be read."`
+
 	Epoch   string   `json:"epoch" sent:"always" help:"A random string that changes when the engine restarts. seq then begins again."`
 	Seq     uint64   `json:"seq" sent:"always" help:"Number of the last change before the keys were read."`
 	Changed []string `json:"changed" help:"With epoch: ids of the keys that have changed since the seq of the request."`

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/cidr"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
@@ -66,7 +67,7 @@ func (k *Key) CatchUp(c Cause, p Policy, export *Key, giveBack bool) (*Key, Caug
 	c.Reason = ReasonRestored
 	m := &merge{p: p, saved: export.Recorded, numbers: map[int]int{}}
 	m.k, m.c, _ = k.cloneSettled(c)
-	m.export, _, _ = export.cloneSettled(c)
+	m.export, _, _ = export.renewedAs(k).cloneSettled(c)
 	deleted := !export.Deleted.IsZero()
 	m.giveBack = giveBack && !deleted && !m.endedSince() && (!k.Leased() || len(k.Versions) == 0)
 	m.versions(deleted)
@@ -88,6 +89,19 @@ func (k *Key) CatchUp(c Cause, p Policy, export *Key, giveBack bool) (*Key, Caug
 	m.k.Record(m.c, EventKeyUpdated, 0, applied)
 	m.k.prune(m.c.Now, p.MaxVersions)
 	return m.k, m.CaughtUp
+}
+
+// renewedAs returns the export k with the renewals of leases that present has had since.
+func (k *Key) renewedAs(present *Key) *Key {
+	n := k.Clone()
+	for i := range n.Versions {
+		for _, v := range present.Versions {
+			if w := &n.Versions[i]; k.Leased() && !w.State.Ended() && w.Digest.Equal(v.Digest) {
+				w.ExpireTime = clock.Later(w.ExpireTime, v.ExpireTime)
+			}
+		}
+	}
+	return n
 }
 
 // knows reports whether k has all that has happened to export, or has an event with the detail applied.
@@ -142,6 +156,7 @@ func (m *merge) endedSince() bool {
 // versions brings each version of k up to date, and adds those that only the export has.
 func (m *merge) versions(deleted bool) {
 	k, blank := m.k, len(m.k.Versions) == 0
+	m.endRevived() // first, so that such a version takes the place of none that is given back
 	var adopted []Version
 	for i := range k.Versions {
 		v := &k.Versions[i]
@@ -174,7 +189,7 @@ func (m *merge) versions(deleted bool) {
 	for _, w := range adopted {
 		m.adopt(w)
 	}
-	m.endExchanged()
+	m.keepActive()
 	if active, ok := k.Active(); ok && !active.CreatedTime.After(m.saved) && m.giveBack {
 		k.LastRotation, k.RotateAt, k.Blocked, k.EndedByForce = m.export.LastRotation, m.export.RotateAt, "", false
 	} else if !ok && !k.Leased() {
@@ -240,19 +255,46 @@ func (m *merge) adopt(w Version) {
 	m.Unstored = m.Unstored || len(v.Sealed) == 0
 }
 
-// endExchanged ends the versions that holders have got since the restore, in exchange for one that had leaked.
-func (m *merge) endExchanged() {
-	var leaked []int
-	for _, w := range m.export.Versions {
-		if w.HasLeaked() && m.numbers[w.Number] > 0 {
-			leaked = append(leaked, m.numbers[w.Number])
+// endRevived ends the versions that clients have only because of the restore: holders have got them in exchange for one that had
+// leaked or was revoked, or the schedule has made them for a key that had been left without an active version.
+func (m *merge) endRevived() {
+	k, dormant := m.k, m.export.Dormant()
+	for i := range k.Versions {
+		v := &k.Versions[i]
+		made := v.CreatedTime.After(m.saved)
+		if made && v.CreatedBy != ActorPeriodic && len(v.ExchangedFor) == 0 {
+			dormant = false // somebody has rotated it on purpose
+		}
+		leaked, revoked := false, made && dormant
+		for _, number := range v.ExchangedFor {
+			former, _ := k.Version(number)
+			if was := m.twin(&former); !slices.Contains(m.twin(v).ExchangedFor, was.Number) {
+				leaked, revoked = leaked || was.HasLeaked(), revoked || made && was.State == StateRevoked
+			}
+		}
+		if !leaked && !revoked {
+			continue
+		}
+		for _, number := range k.withExchanged([]int{v.Number}) {
+			switch got := k.at(number); {
+			case leaked && !got.HasLeaked():
+				k.endFinally(m.c, got, StateCompromised)
+				m.take("version %d is %s", number, got.State)
+			case !leaked && !got.State.Final():
+				k.endFinally(m.c, got, StateRevoked)
+				m.take("version %d is %s", number, got.State)
+			}
 		}
 	}
-	for _, number := range m.k.withExchanged(leaked) {
-		if v := m.k.at(number); !v.HasLeaked() && v.CreatedTime.After(m.saved) {
-			m.k.endFinally(m.c, v, StateCompromised)
-			m.take("version %d is %s", v.Number, v.State)
-		}
+}
+
+// keepActive makes the active version of the export active again if k has none: the one that has taken its place since the restore has ended.
+func (m *merge) keepActive() {
+	w, had := m.export.Active()
+	v, known := m.k.Version(m.numbers[w.Number])
+	if _, has := m.k.Active(); m.giveBack && had && !has && known && !v.State.Final() {
+		m.adopt(w)
+		m.give("version %d is %s", v.Number, w.State)
 	}
 }
 
@@ -276,7 +318,7 @@ func (m *merge) settings() {
 	set(fmt.Sprintf("enabled=%t", !e.Disabled), k.Disabled == e.Disabled, e.Disabled, func() { k.Disabled = e.Disabled })
 	set("expire_time", k.ExpireTime.Equal(e.ExpireTime), k.ExpireTime.IsZero() || clock.NoLater(k.ExpireTime, e.ExpireTime).Before(k.ExpireTime),
 		func() { k.ExpireTime, k.ExpiryTold = e.ExpireTime, e.ExpiryTold })
-	set("bound_cidrs", slices.Equal(k.BoundCIDRs, e.BoundCIDRs), len(e.BoundCIDRs) > 0, func() { k.BoundCIDRs = e.BoundCIDRs })
+	set("bound_cidrs", slices.Equal(k.BoundCIDRs, e.BoundCIDRs), !cidr.Covers(e.BoundCIDRs, k.BoundCIDRs), func() { k.BoundCIDRs = e.BoundCIDRs })
 	set("role="+e.Role, k.Role == e.Role, true, func() { k.Role = e.Role })
 	set("custom_metadata", maps.Equal(k.CustomMetadata, e.CustomMetadata), false, func() { k.CustomMetadata = e.CustomMetadata })
 	if e.Scopes != nil && (k.Scopes == nil || !record.CoversAll(*e.Scopes, *k.Scopes)) {

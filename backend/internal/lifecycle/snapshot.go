@@ -97,7 +97,7 @@ func (kp *Keeper) merged(ctx context.Context, k *keyring.Key, r *role.Role, o Ca
 }
 
 // recreate is CatchUp for a key that the mount does not have. Without GiveBack, only its leaked imports are stored, so
-// that nobody imports them again.
+// that nobody imports them again, and what a deleted key has left.
 func (kp *Keeper) recreate(ctx context.Context, o CatchUp) (done CaughtUp, err error) {
 	e := o.Export
 	var imported, leaked []token.Digest
@@ -110,7 +110,7 @@ func (kp *Keeper) recreate(ctx context.Context, o CatchUp) (done CaughtUp, err e
 		}
 	}
 	now, live := kp.Store.Now(), e.Deleted.IsZero()
-	if o.Deleted || len(leaked) == 0 && (!live || e.Leased() && len(e.Accepted(now)) == 0) {
+	if o.Deleted || len(e.Versions) == 0 || len(leaked) == 0 && e.Leased() && len(e.Accepted(now)) == 0 {
 		return done, nil
 	}
 	defer kp.Store.RLockRole(e.Role)()
@@ -136,18 +136,18 @@ func (kp *Keeper) recreate(ctx context.Context, o CatchUp) (done CaughtUp, err e
 		}
 		merged.Taken = append(done.Taken, merged.Taken...)
 		done.CaughtUp = merged
-	case len(leaked) > 0 && !taken:
+	case len(leaked) > 0 && !taken, len(leaked) == 0 && !live: // a deleted key has only versions that have leaked
 		// A key that may still be given back keeps its id for that.
 		o.Cause.Now = now
 		next, r = e.EndAll(o.Cause, keyring.Cleanup{Role: e.Role}), nil
-		next.Name, next.Imported, next.Owed = "", true, nil
+		next.Name, next.Imported, next.Owed = "", len(leaked) > 0, nil
 		if live {
 			done.Missing = e.Accepted(now)
 			if next.ID, err = kp.Store.NewID(kp.Rand); err != nil {
 				return done, err
 			}
 		}
-		done.Taken = append(done.Taken, "its leaked API key cannot be imported again")
+		done.Taken = append(done.Taken, "its API key is known as leaked again")
 	default:
 		done.Missing = e.Accepted(now)
 		return done, nil

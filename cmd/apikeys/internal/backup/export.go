@@ -84,6 +84,7 @@ func (x *Exporter) keep(f *File, page *response.Export) error {
 	for _, k := range page.Keys {
 		f.keys[k.KeyID] = k
 	}
+	f.Damaged = slices.Compact(slices.Sorted(slices.Values(append(f.Damaged, page.Damaged...))))
 	x.Progress(len(f.keys))
 	return nil
 }
@@ -173,8 +174,9 @@ func (x *Exporter) compare(ctx context.Context, old, fresh *File) error {
 		return ErrWentBack
 	}
 	results, err := x.Engine.Restore(ctx, old.Keys(), true, true, x.Progress)
-	if err == nil && slices.ContainsFunc(results, func(k response.RestoredKey) bool { // an old line of a leased key differs in any case
-		return k.Name != "" && (len(k.Taken)+len(k.Given) > 0 || fresh.keys[k.KeyID].KeyID == "" && k.Problem != "")
+	if err == nil && slices.ContainsFunc(results, func(k response.RestoredKey) bool {
+		// A leased key that the mount lacks may have been revoked and forgotten since its line was written.
+		return len(k.Taken) > 0 || k.Name != "" && (len(k.Given) > 0 || fresh.keys[k.KeyID].KeyID == "" && k.Problem != "")
 	}) {
 		return ErrWentBack
 	}

@@ -32,6 +32,8 @@ type Header struct {
 	Count int `json:"keys,omitempty"`
 	// DeletedSince is the time since which no deleted key is missing.
 	DeletedSince time.Time `json:"deletions_since,omitzero"`
+	// Damaged has the ids of keys that are missing, because the mount could not read them.
+	Damaged []string `json:"damaged,omitempty"`
 	// Settings are those of engine.Client.Settings, without what changes by itself.
 	Settings map[string]map[string]any `json:"settings,omitempty"`
 }

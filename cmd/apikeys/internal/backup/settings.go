@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/cidr"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
@@ -75,7 +76,7 @@ func Compare(exported, present map[string]map[string]any) (all []Difference) {
 // restriction returns the value with which a field of a role allows no more than it was, or nil if it does not as it is.
 func restriction(field string, was, is any) any {
 	switch {
-	case field == "enabled" && was == false, field == "bound_cidrs" && len(texts(was)) > 0:
+	case field == "enabled" && was == false, field == "bound_cidrs" && !cidr.Covers(texts(was), texts(is)):
 		return was
 	case field == "scopes" && !record.CoversAll(texts(was), texts(is)):
 		return record.Intersect(texts(was), texts(is))

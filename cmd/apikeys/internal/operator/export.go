@@ -54,6 +54,7 @@ func exportCommand() *Command {
 			}
 			if err == nil {
 				s.Say("%s has %s, with those deleted since %s.", name, plural(f.Count, "key"), console.Date(f.DeletedSince))
+				section(s.Say, "These keys are missing, because their stored entries cannot be read:", f.Damaged)
 			}
 			return err
 		},

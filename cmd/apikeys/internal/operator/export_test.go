@@ -31,6 +31,8 @@ func TestAnExportIsNeitherOverwrittenNorReadInPart(t *testing.T) {
 	}
 	write(t, string(whole)+`{"key_id":"Ab`)
 	expect("restore k.csv", 0, "Nothing was changed")
+	write(t, `{"damaged":["Ab12"],`+string(whole[1:]))
+	expect("restore k.csv", 3, "since:\n  Ab12")
 
 	o.write("roles/partner", object{"scopes": "read,write", "overlap_period": "5h"})
 	if _, out, errs := typed("restore keys.jsonl", "n\n"); !strings.Contains(errs, `roles/partner: {"scopes":["read"]}`) || !strings.Contains(errs, "Nothing was changed") {
@@ -39,6 +41,18 @@ func TestAnExportIsNeitherOverwrittenNorReadInPart(t *testing.T) {
 	expect("restore -yes keys.jsonl", 3, `roles/partner had {"overlap_period":`)
 	if got := o.write("identify", object{"name": "acme", "scopes": "write"})["code"]; got != "INSUFFICIENT_SCOPE" {
 		t.Errorf("a scope that the role did not have: %v", got)
+	}
+}
+
+func TestARestoreWidensNoAddressesOfARole(t *testing.T) {
+	o := importOffice(t)
+	o.write("roles/partner", object{"bound_cidrs": "10.0.0.0/8,192.0.2.0/24"})
+	typed("export keys.jsonl", "")
+	for ranges, narrows := range map[string]bool{"10.1.0.0/16": false, "10.0.0.0/7": true, "": true} {
+		o.write("roles/partner", object{"bound_cidrs": ranges})
+		if _, out, errs := typed("restore -dry-run keys.jsonl", ""); strings.Contains(errs, "To end or restrict") != narrows || !narrows && !strings.Contains(out, "roles/partner had") {
+			t.Errorf("with %q:\n%s%s", ranges, out, errs)
+		}
 	}
 }
 

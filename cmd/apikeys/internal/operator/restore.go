@@ -21,6 +21,8 @@ type RestoreSummary struct {
 	DryRun   bool                   `json:"dry_run"`
 	Keys     []response.RestoredKey `json:"keys"`
 	Settings []backup.Difference    `json:"settings"`
+	// Unknown has the ids of keys that the export could not read.
+	Unknown []string `json:"unknown,omitempty"`
 }
 
 func restoreCommand() *Command {
@@ -67,7 +69,7 @@ func restore(ctx context.Context, s *session, f *backup.File, opts restoreOption
 	if err != nil {
 		return err
 	}
-	keys, result := f.Keys(), RestoreSummary{DryRun: true, Settings: append([]backup.Difference{}, backup.Compare(f.Settings, present)...)}
+	keys, result := f.Keys(), RestoreSummary{DryRun: true, Unknown: f.Damaged, Settings: append([]backup.Difference{}, backup.Compare(f.Settings, present)...)}
 	apply := func(doing string, try bool) (err error) {
 		progress := s.Progress("%d keys " + doing + " ...")
 		defer progress.End()
@@ -167,8 +169,9 @@ func (r *RestoreSummary) end(s *session) error {
 		section(s.Say, "These keys are accepted, but Vault cannot deliver them. Rotate each whose client reads it from Vault, or has not got it yet:", unstored)
 		section(s.Say, "These clients had a link that does not work any more. Send them another:", links)
 		section(s.Say, "These settings differ. Write them again if you still want them:", settings)
+		section(s.Say, "The keys with these ids were damaged, and are as in the snapshot. End those that had ended or leaked since:", r.Unknown)
 	}
-	if len(refused)+len(unstored)+len(links)+len(settings) > 0 {
+	if len(refused)+len(unstored)+len(links)+len(settings)+len(r.Unknown) > 0 {
 		return errNeeds
 	}
 	return nil
