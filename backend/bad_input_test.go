@@ -501,7 +501,7 @@ func TestWritesOfKeysThatExist(t *testing.T) {
 	t.Parallel()
 	m, _ := furnished(t)
 	for _, op := range []logical.Operation{logical.UpdateOperation, logical.PatchOperation} {
-		m.refused(badStatus, op, "keys/acme", object{"role": "manual"}, "role")
+		m.refused(badStatus, op, "keys/acme", object{"role": "absent"}, "role")
 		m.refused(badStatus, op, "keys/acme", object{"role": ""}, "role")
 		m.refused(badStatus, op, "keys/acme", object{"scopes": []any{"admin"}}, "scopes")
 		m.refused(badStatus, op, "keys/acme", object{"import_key": "another-token-0123456789"}, "import_key")

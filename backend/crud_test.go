@@ -196,7 +196,7 @@ func TestKeysReadBackWhatWasWritten(t *testing.T) {
 		"custom_metadata": object{}, "current_version": 1, "created_time": "2026-01-05T00:00:00Z", "last_vault_rotation": "2026-01-05T00:00:00Z",
 		"next_vault_rotation": "2026-01-12T00:00:00Z", "created_by": "token-tester", "created_by_id": "entity-1",
 	}
-	m.wantFields("keys/acme", fresh, "versions")
+	m.wantFields("keys/acme", fresh, "versions", "state")
 	if number(t, made["version"]) != 1 || made["state"] != "active" || made["overlap_ends"] != nil {
 		t.Errorf("create answers %v", without(made, "api_key"))
 	}
@@ -210,9 +210,9 @@ func TestKeysReadBackWhatWasWritten(t *testing.T) {
 		maps.Copy(want, values)
 		want["name"], want["key_id"] = name, m.read("keys/" + name)["key_id"]
 		delete(want, "next_vault_rotation") // a disabled key is not rotated
-		m.wantFields("keys/"+name, want, "versions")
+		m.wantFields("keys/"+name, want, "versions", "state")
 		m.write("keys/"+name, object{"role": "r"})
-		m.wantFields("keys/"+name, want, "versions")
+		m.wantFields("keys/"+name, want, "versions", "state")
 	}
 	defaults := object{"scopes": []any{"a", "b", "c/*"}, "bound_cidrs": []any{}, "custom_metadata": object{}, "enabled": true}
 	want := maps.Clone(fresh)
@@ -224,7 +224,7 @@ func TestKeysReadBackWhatWasWritten(t *testing.T) {
 		if name == "enabled" {
 			want["next_vault_rotation"] = fresh["next_vault_rotation"]
 		}
-		m.wantFields("keys/acme", want, "versions")
+		m.wantFields("keys/acme", want, "versions", "state")
 	}
 	for name, v := range values {
 		m.patch("keys/acme", object{name: v})
@@ -232,13 +232,13 @@ func TestKeysReadBackWhatWasWritten(t *testing.T) {
 		if name == "enabled" {
 			delete(want, "next_vault_rotation")
 		}
-		m.wantFields("keys/acme", want, "versions")
+		m.wantFields("keys/acme", want, "versions", "state")
 	}
 	m = m.reopen()
-	m.wantFields("keys/acme", want, "versions")
+	m.wantFields("keys/acme", want, "versions", "state")
 	m.patch("keys/acme", object{"scopes": []any{}})
 	want["scopes"] = []any{}
-	m.wantFields("keys/acme", want, "versions") // no scopes, not those of the role
+	m.wantFields("keys/acme", want, "versions", "state") // no scopes, not those of the role
 }
 
 func join2(a, b object) object {
