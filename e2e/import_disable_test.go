@@ -64,7 +64,7 @@ func TestAnImportDisablesOnlyWhatItIsAskedTo(t *testing.T) {
 		"other,f@x.example,blocked")
 
 	run(2, "", "-yes -map=enabled=Status", "1 unchanged, 5 refused", "For 3, the customer is blocked in "+file+", but the key is enabled: run the same command with -disable",
-		"Row 5, ours: the key is disabled in the engine", "vault write "+m.path+"/keys/ours enabled=true")
+		"Row 5, ours: the key is disabled in the engine", "vault read "+m.path+"/history/ours")
 	ask := "3 keys to disable, because the customer is blocked in " + file + ": blocked, moved, rotated."
 	run(2, "", "-dry-run -disable -map=enabled=Status", ask, "Nothing was imported or disabled, since this was a dry run")
 	run(2, "", "-disable -map=enabled=Status", ask, "cannot ask without a terminal: give -yes")

@@ -56,13 +56,13 @@ func (row *ImportedRow) line(unit string) string {
 }
 
 // explain returns an error of the engine in words that help with a file. If the key is
-// disabled, it has the command that enables it. If another key has the same token, it has
+// disabled, it has the command that shows by whom. If another key has the same token, it has
 // the name of that key, as long as the user may read it. If a former import may have mixed
 // up the keys, it says how to correct that. It asks the engine about the first maxProblems
 // rows only.
 func (r *importRun) explain(ctx context.Context, row *imports.Row, fault string) string {
 	if strings.HasPrefix(fault, otherEnabled) && row.Item["enabled"] == true {
-		return "the key is disabled in the engine, and an import enables none. To enable it, type: " + r.commands.Write("keys/"+row.Name, "enabled=true")
+		return "the key is disabled in the engine, and an import enables none. This shows who has disabled it, and why: " + r.commands.Read("history/"+row.Name)
 	}
 	if strings.HasPrefix(fault, "scopes") && r.file.Column(imports.FieldScopes) != "" {
 		return fmt.Sprintf("%s. They are from the column %s: if it has no scopes, leave it out by -map=scopes=", fault, r.file.Column(imports.FieldScopes))

@@ -42,7 +42,7 @@ func showRefused(ctx context.Context, s *session, wish *keysWish) error {
 		return []string{k.Name, k.Role, cmp.Or(refusedBecause[k.Code], strings.ToLower(k.Code)), console.Date(k.Last), cmp.Or(k.From(), "-"), k.Contact()}
 	})
 	if len(keys) > 0 {
-		s.Note("This shows how to accept one again: %s", s.commands.Apikeys("why", "NAME"))
+		s.Note("This shows why, and what helps: %s", s.commands.Apikeys("why", "NAME"))
 	} else {
 		s.Note("No client is refused, as far as is known since %s UTC.", console.Date(refused.Since))
 	}
