@@ -11,6 +11,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/incident"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/refusals"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
@@ -61,6 +62,7 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 	}
 	if marked {
 		key.Holder = incident.HolderOf(k, i.Mark)
+		key.CodeSent = (&refusals.Subject{Key: k, Now: now}).OfAccepted().Sent
 	}
 	var concerned []int
 	if !marked { // the incident is undecided, or its work has not changed the key

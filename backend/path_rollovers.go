@@ -50,6 +50,8 @@ func (b *Backend) pathRollovers() []*framework.Path {
 						"key_info": {Type: framework.TypeMap, Description: "A map by name, for the first 1000 names, with from, deadline, the last " +
 							"recorded health and, with use, traffic_moved, as in rollovers/:name."},
 						"health": {Type: framework.TypeMap, Description: "Number of rollovers of the mount, by last recorded health."},
+						"doubtful": textsField("Names of up to 1000 of these keys whose current version was fetched at rotate-self from a network " +
+							"where the key was never used. Absent if there are none."),
 					})),
 			},
 			HelpSynopsis: "List the keys with a rollover in progress.",
@@ -94,8 +96,12 @@ func (b *Backend) listRollovers(ctx context.Context, c *call) (*logical.Response
 	}
 	slices.SortFunc(under, func(a, b underWay) int { return a.compare(&b, order) })
 	names, byName, counts := make([]string, len(under)), make(map[string]*underWay, len(under)), map[string]int{}
+	var doubtful []string
 	for i := range under {
 		u := &under[i]
+		if active, ok := u.key.Active(); ok && !active.DoubtedTime.IsZero() && len(doubtful) < maxItems {
+			doubtful = append(doubtful, u.key.Name)
+		}
 		names[i], byName[u.key.Name] = u.key.Name, u
 		counts[string(u.Report.Status)]++
 	}
@@ -123,6 +129,9 @@ func (b *Backend) listRollovers(ctx context.Context, c *call) (*logical.Response
 	}
 	resp := logical.ListResponseWithInfo(names, info)
 	resp.Data["health"] = counts
+	if len(doubtful) > 0 {
+		resp.Data["doubtful"] = doubtful
+	}
 	return resp, nil
 }
 

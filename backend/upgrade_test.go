@@ -430,8 +430,9 @@ func factsOf(t *testing.T, said object, counted bool) object {
 	pick(fieldAffected, func(key object) any {
 		key = maps.Clone(key)
 		delete(key, "successor") // the answer about the key has it
-		delete(key, "holder")    // 433cc90 did not say it, nor the next one
+		delete(key, "holder")    // 433cc90 did not say it, nor the next two
 		delete(key, "ended_by")
+		delete(key, "unused_code_time")
 		key["no_successor"] = key["no_successor"] != nil
 		if !counted {
 			for _, field := range []string{"versions", "accepted", fieldAcceptedUntil} {

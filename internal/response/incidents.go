@@ -73,6 +73,8 @@ type AffectedKey struct {
 	// Holder is empty until the work has come to the key, and with an older engine.
 	Holder  string `json:"holder,omitempty" note:"the state of its client: none if it needs no new key, waiting, told according to a note, fetched or adopted"`
 	EndedBy string `json:"ended_by,omitempty" note:"the id of another incident that has ended all these versions"`
+
+	CodeSent time.Time `json:"unused_code_time,omitzero" note:"when a hand-over code was made that is not used yet, if that was within a day"`
 	Reach
 }
 

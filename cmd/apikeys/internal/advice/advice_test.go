@@ -17,6 +17,7 @@ func TestExplainNamesTheCauseAndTheCommand(t *testing.T) {
 	now := time.Date(2026, 1, 5, 12, 0, 0, 0, time.UTC)
 	alice := engine.Decision{By: "userpass-alice", Time: now.Add(-time.Hour), Reason: "unpaid invoice"}
 	helps := func(help string) engine.Remedy { return engine.Remedy{Help: help, Period: 24 * 3600} }
+	lapsed := engine.Remedy{Help: engine.Extend, Period: 24 * 3600, Attention: engine.AttentionNow}
 	// refused is a key that is accepted, with a client that needs help.
 	refused := func(code string, r engine.Refusal) engine.Identity {
 		r.Count, r.Last, r.Standing = 3, now.Add(-time.Minute), new(true)
@@ -54,7 +55,7 @@ func TestExplainNamesTheCauseAndTheCommand(t *testing.T) {
 		"refused a while ago": {well(func(id *engine.Identity) {
 			id.Refusals = map[string]engine.Refusal{"RETIRED": {Last: now.Add(-48 * time.Hour)}}
 		}), key, nil, "not refused within a day", ""},
-		"will be refused": {well(nil), key, &engine.Rollover{Clients: engine.ClientsMissing, HelpVersion: 1, HelpDeadline: now.Add(-time.Hour), Remedy: helps(engine.Extend)},
+		"will be refused": {well(nil), key, &engine.Rollover{Clients: engine.ClientsMissing, HelpVersion: 1, HelpDeadline: now.Add(-time.Hour), Remedy: lapsed},
 			"used version 1 last and will be refused if it comes back with it, because that version ended at 2026-01-05 11:00", "extend/acme version=1 overlap_period=24h"},
 		"a network is left behind": {well(nil), key, &engine.Rollover{
 			From: 1, Clients: engine.ClientsLate, HelpVersion: 1, HelpDeadline: now.Add(time.Hour), Remedy: helps(engine.Extend),
@@ -66,7 +67,7 @@ func TestExplainNamesTheCauseAndTheCommand(t *testing.T) {
 			Versions: []engine.Leaving{{From: 2, Laggards: []engine.Laggard{from("203.0.113.0/24", 1)}}, {From: 1, Laggards: []engine.Laggard{from("192.0.2.0/24", 60)}}},
 		}, "version 1 last and will be refused when that ends. 192.0.2.0/24 used the old key last at 11:00. This", "extend/acme version=1 overlap_period=24h"},
 		"one of another old version only": {well(nil), key, &engine.Rollover{
-			From: 2, Clients: engine.ClientsMissing, HelpVersion: 1, HelpDeadline: now.Add(-time.Hour), Remedy: helps(engine.Extend),
+			From: 2, Clients: engine.ClientsMissing, HelpVersion: 1, HelpDeadline: now.Add(-time.Hour), Remedy: lapsed,
 			Evidence: []string{"version 3 has never been used"}, Laggards: []engine.Laggard{from("203.0.113.0/24", 1)},
 		}, "because that version ended at 2026-01-05 11:00. This", "extend/acme version=1 overlap_period=24h"},
 		"left behind":         {refused("RETIRED", engine.Refusal{Version: 1, Remedy: helps(engine.Extend)}), key, nil, "still uses version 1, which has ended at 2026-01-05 11:00", "extend/acme version=1 overlap_period=24h"},
@@ -92,6 +93,10 @@ func TestExplainNamesTheCauseAndTheCommand(t *testing.T) {
 		"cut off":            {engine.Identity{Code: "MALFORMED", Remedy: helps(engine.HandOver)}, key, nil, "has the id of acme and none of its secrets", "apikeys handover acme"},
 		"older, cut off":     {engine.Identity{Code: "MALFORMED", Remedy: helps(engine.NoHelp)}, key, nil, "has the id of acme and none of its secrets", ""},
 		"doubtful":           {well(func(id *engine.Identity) { id.Cause = engine.CauseDoubtful }), key, nil, "Ask the customer whether this was them", "vault read apikeys/history/acme"},
+		// Commit 414e115a answers extend whoever has ended the version, and no attention.
+		"older, ended by a person": {refused("RETIRED", engine.Refusal{Version: 1, Remedy: helps(engine.Extend), Decision: alice}), key, nil, "Use extend only if", "vault read apikeys/history/acme"},
+		"older, not back yet": {well(nil), key, &engine.Rollover{Clients: engine.ClientsMissing, HelpVersion: 1, HelpDeadline: now.Add(-time.Hour), Remedy: helps(engine.Extend)},
+			"Use extend only if", "vault read apikeys/history/acme"},
 		// Commit 433cc90 answers no help, and no time since which refusals are known.
 		"older, refused":     {engine.Identity{Code: "DISABLED"}, &off, nil, "It is unknown whether its client needs help", ""},
 		"older, left behind": {engine.Identity{Code: "VALID", Current: 2, Refusals: map[string]engine.Refusal{"RETIRED": {Count: 1, Last: now}}}, key, nil, "was refused with RETIRED. It was refused once, at 2026-01-05 12:00. It is unknown whether its client needs help", ""},
@@ -218,6 +223,17 @@ func TestWhatRefusesAClientSoonestStandsFirst(t *testing.T) {
 	f, needed = a.Rollover("older", &engine.Rollover{Health: "at_risk", From: 1, To: 2})
 	if !needed || !strings.Contains(f.Text, "unknown whether its client needs help") || strings.Contains(f.Command, "extend") {
 		t.Errorf("with an older engine it says %+v", f)
+	}
+}
+
+// TestWhatIsGoodToKnowHidesNothing checks that a finding is no repeat of a less urgent one with its command.
+func TestWhatIsGoodToKnowHidesNothing(t *testing.T) {
+	t.Parallel()
+	one := func(u Urgency) Finding {
+		return Finding{Urgency: u, Key: "acme", Advice: Advice{Command: "apikeys handover acme"}}
+	}
+	if got := withoutRepeats([]Finding{one(Known), one(Known), one(Soon), one(Soon)}); len(got) != 2 || got[1].Urgency != Soon {
+		t.Errorf("what is left is %+v", got)
 	}
 }
 

@@ -40,7 +40,7 @@ func (a *Advisor) LeftBehind(ctx context.Context, role string, done func(int)) (
 	names := list.Names
 	if len(names) > manyRollovers {
 		if failed, late, err := list.Worst(); err == nil {
-			names = slices.Concat(failed, late)
+			names = list.WithDoubtful(slices.Concat(failed, late))
 		}
 	}
 	all, err := a.behind(ctx, names, role, done, func(_ *engine.Rollover, needed bool) bool { return needed })

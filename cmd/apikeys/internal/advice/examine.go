@@ -142,15 +142,17 @@ func (a *Advisor) knownSince() string {
 }
 
 // withoutRepeats removes findings that add nothing to another one: those with the same key and
-// command, and vague ones about a key if the reason is known.
+// command that are not more urgent, and vague ones about a key if the reason is known.
 func withoutRepeats(all []Finding) []Finding {
-	commands, explained := map[string]bool{}, map[string]bool{}
+	commands, explained := map[string]Urgency{}, map[string]bool{}
 	for i := range all {
 		explained[all[i].Key] = explained[all[i].Key] || !all[i].vague
 	}
 	return slices.DeleteFunc(all, func(f Finding) bool {
-		again := commands[f.Key+" "+f.Command] || f.vague && explained[f.Key]
-		commands[f.Key+" "+f.Command] = f.Command != "" && f.Keys == 0
-		return again
+		said, again := commands[f.Key+" "+f.Command]
+		if again = again && said <= f.Urgency; !again && f.Command != "" && f.Keys == 0 {
+			commands[f.Key+" "+f.Command] = f.Urgency
+		}
+		return again || f.vague && explained[f.Key]
 	})
 }

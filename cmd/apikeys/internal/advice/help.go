@@ -16,6 +16,10 @@ import (
 // unknownHelp is what the commands say if the engine does not know what helps.
 const unknownHelp = "It is unknown whether its client needs help, because the plugin on the server is older than this command."
 
+// unchecked is what the commands say if an older engine proposes to extend a version that has ended. It does so even
+// after a person has ended it.
+const unchecked = " The plugin on the server is older than this command. Use extend only if the version has ended by itself, and no newer one has leaked. This shows its history."
+
 // urgencyOf returns how soon somebody is needed. With an older engine, everything is Soon.
 func urgencyOf(r *engine.Remedy) Urgency {
 	switch r.Attention {

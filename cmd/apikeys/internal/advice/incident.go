@@ -9,6 +9,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
 // Step is a possible next step, with its command.
@@ -136,9 +137,12 @@ func (c Commands) noteOf(i *engine.Incident) Step {
 }
 
 // handOver returns the step that gets the clients their new keys, and none if they have fetched them. For
-// a whole role the command itself leaves out those that have.
+// a whole role the command itself leaves out those that have. Keys with an unused code are not named: another
+// one would make it useless.
 func (c Commands) handOver(i *engine.Incident) []Step {
-	whose := waitingFor(i, "waiting", "told")
+	whose := slices.DeleteFunc(waitingFor(i, "waiting", "told"), func(name string) bool {
+		return slices.ContainsFunc(i.Affected, func(k response.AffectedKey) bool { return k.Name == name && !k.CodeSent.IsZero() })
+	})
 	if i.Role != "" && (checkState(i, "told") == "waiting" || checkState(i, "adopted") == "waiting") {
 		whose = []string{"-role=" + i.Role}
 	}
@@ -146,7 +150,9 @@ func (c Commands) handOver(i *engine.Incident) []Step {
 		return nil
 	}
 	text := "Create claim codes for the new keys"
-	if len(whose) == 1 && i.Role == "" {
+	if i.Role != "" {
+		text += ", unless somebody has sent some: new codes replace the unused ones"
+	} else if len(whose) == 1 {
 		text = "Create a claim code for the new key"
 	}
 	return []Step{{text, c.Apikeys(append([]string{"handover"}, whose...)...)}}

@@ -163,6 +163,8 @@ func (a *Advisor) refused(k *engine.KeyDetail, code string, r engine.Refusal) Ad
 	switch {
 	case r.Help == engine.Enable && k.Enabled, r.Help == engine.Allow && slices.Equal(r.By, []string{engine.ByRole}):
 		command = a.Commands.Read("roles/" + k.Role)
+	case r.Help == engine.Extend && r.Attention == "" && r.Decision.By != "":
+		return Advice{Text: text + unchecked, Command: a.Commands.Read("history/" + k.Name)}
 	case r.Help == engine.Rotate && r.Cause == "" && code != "EXPIRED": // an older engine does not say that a person has left the key without a version
 		return Advice{Text: text + " The key has no current version. This shows its history.", Command: a.Commands.Read("history/" + k.Name)}
 	}

@@ -37,6 +37,7 @@ func leftClients(ctx context.Context, a *Advisor) ([]Finding, error) {
 			a.instead = a.Commands.Apikeys("keys", "-left-behind")
 			return nil, err
 		}
+		names = list.WithDoubtful(names)
 		a.unread = under - len(names)
 	}
 	var found []Finding
@@ -124,6 +125,10 @@ func (a *Advisor) Rollover(name string, r *engine.Rollover) (Finding, bool) {
 	f.Text += evidence + "."
 	if from := a.StillFrom(behind); from != "" {
 		f.Text += " " + from
+	}
+	if r.Help == engine.Extend && r.Attention == "" && !r.HelpDeadline.After(a.Now()) {
+		f.Text, f.Command = f.Text+unchecked, a.Commands.Read("history/"+name)
+		return f, true
 	}
 	f.Text += gives(&r.Remedy)
 	return f, true

@@ -5,6 +5,7 @@ package engine
 import (
 	"context"
 	"net/url"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -19,6 +20,8 @@ type RolloverList struct {
 	// health.
 	Info   map[string]RolloverInfo `json:"key_info"`
 	Health map[string]int          `json:"health"`
+	// Doubtful are the keys whose current version may be a thief's. Their health does not show that.
+	Doubtful []string `json:"doubtful"`
 }
 
 // Rollovers lists the keys with a rollover under way, sorted by deadline or health.
@@ -43,6 +46,11 @@ func (l *RolloverList) Worst() (failed, late []string, err error) {
 	}
 	n := l.Health["failed"]
 	return l.Names[:n], l.Names[n : n+l.Health["at_risk"]+l.Health["stalled"]], nil
+}
+
+// WithDoubtful returns names, and after them the doubtful keys that are not among them.
+func (l *RolloverList) WithDoubtful(names []string) []string {
+	return slices.Concat(names, slices.DeleteFunc(slices.Clone(l.Doubtful), func(name string) bool { return slices.Contains(names, name) }))
 }
 
 // RolloversOf reads the rollovers of these keys, and returns them in the same order, with nil for

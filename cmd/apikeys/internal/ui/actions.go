@@ -12,9 +12,9 @@ import (
 // action is a possible next step. The page shows its command and never runs it.
 type action = advice.Step
 
-// actions returns what can be done with a key in its state, the likeliest first. r is its rollover, or
-// nil if none is under way.
-func (s *server) actions(k *engine.KeyDetail, r *engine.Rollover) []action {
+// actions returns what can be done with a key in its state, the likeliest first. id is what identify
+// says of it. r is its rollover, or nil if none is under way.
+func (s *server) actions(k *engine.KeyDetail, id *engine.Identity, r *engine.Rollover) []action {
 	var all []action
 	add := func(command, what string, args ...any) {
 		all = append(all, action{What: fmt.Sprintf(what, args...), Command: command})
@@ -42,13 +42,13 @@ func (s *server) actions(k *engine.KeyDetail, r *engine.Rollover) []action {
 	if r != nil {
 		add(s.commands.Apikeys("watch", k.Name), "Watch the rollover live in a terminal")
 	}
-	if restorable > 0 {
+	if restorable > 0 && (r.Attention != "" || r.Leaves(restorable).Deadline.After(s.now())) { // an older engine offers what a person has ended
 		add(write("rollback/"+k.Name, fmt.Sprintf("version=%d", restorable)), "Roll back to version %d", restorable)
 	}
 	if pending == 0 && k.Enabled {
 		add(write("rotate/"+k.Name), "Rotate the key; the current version is accepted for the overlap")
 	}
-	if k.Current > 0 {
+	if k.Current > 0 && id.Cause != engine.CauseDoubtful && id.LeakIncident == "" && id.CodeSent.IsZero() {
 		add(s.commands.Apikeys("handover", k.Name), "Create a claim code for the customer")
 	}
 	if k.Enabled {

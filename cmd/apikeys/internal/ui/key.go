@@ -120,7 +120,7 @@ func (s *server) key(ctx context.Context, q *question) (any, error) {
 	p.lanes = s.drawLanes(k.Versions, use)
 	p.Columns, p.Sources = s.sources(k, use, left)
 	p.History, p.Old = s.happenings(past)
-	p.Actions = s.actions(k, rollover)
+	p.Actions = s.actions(k, id, rollover)
 	return p, nil
 }
 
