@@ -138,8 +138,8 @@ func TestARestoredSnapshotIsRepaired(t *testing.T) {
 	}
 	before := verdicts()
 	eventually(t, time.Minute, func() error {
-		if text, err := os.ReadFile(file); err != nil || !bytes.Contains(text, []byte(`"name":"last"`)) {
-			return fmt.Errorf("the export lacks the last key: %w", err)
+		if text, err := os.ReadFile(file); err != nil || !bytes.Contains(text, []byte(`"name":"last"`)) || !bytes.Contains(text, []byte(`"incidents/customer-6"`)) {
+			return fmt.Errorf("the export lacks the last key, or an incident: %w", err)
 		}
 		return nil
 	})

@@ -320,7 +320,7 @@ func TestARolloverIsWatchedByCLI(t *testing.T) {
 	})
 	m.cli("write", m.path+"/retire/acme", "version=1", "force=true")
 	m.rejects("RETIRED", v1, "source", "us")
-	if r := m.rollover("acme"); r.Health != "failed" || !strings.Contains(strings.Join(r.Evidence, "; "), "refused once after it was retired") {
+	if r := m.rollover("acme"); r.Health != "failed" || !strings.Contains(strings.Join(r.Evidence, "; "), "version 1 was refused after its end") {
 		t.Errorf("after a refused use it is %s: %v", r.Health, r.Evidence)
 	}
 }

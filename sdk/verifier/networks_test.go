@@ -39,6 +39,7 @@ func TestNetworksAreReported(t *testing.T) {
 							}
 						}
 						time.Sleep(2 * time.Minute) // until this is reported
+						synctest.Wait()             // a report may be due at this very moment
 					}
 					v.accepts(apiKey, verifier.Check{Source: source})
 					v.stop()

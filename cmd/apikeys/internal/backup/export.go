@@ -104,7 +104,7 @@ func (x *Exporter) fetch(ctx context.Context, f *File, ids []string) (keys []res
 }
 
 // settingsEvery is how often Update reads the settings although no role has changed.
-const settingsEvery = time.Minute
+const settingsEvery = 10 * time.Second
 
 // Update brings the file of this name up to date. After an error, the next call begins anew.
 func (x *Exporter) Update(ctx context.Context, name string) (err error) {

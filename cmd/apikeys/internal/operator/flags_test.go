@@ -13,7 +13,7 @@ func TestFormatIsOfferedWhereItDoesSomething(t *testing.T) {
 	for name, c := range Commands(Streams{}) {
 		want := "Print the output as table, json"
 		switch name {
-		case "ui", "gateway", "dev", "version":
+		case "ui", "gateway", "dev", "version", "export":
 			want = ""
 		case "handover":
 			want = "Print the output as csv, json or yaml. The default is csv."
