@@ -19,15 +19,15 @@ func (b *Backend) pathSweep() []*framework.Path {
 		Pattern:      sweepPattern,
 		DisplayAttrs: display("due-work"),
 		Operations: map[logical.Operation]framework.OperationHandler{
-			logical.UpdateOperation: b.forwarded(b.sweep, "Run the minutely job, and wait for it.", "sweep", answers("What was done.", fields{
+			logical.UpdateOperation: b.forwarded(b.sweep, "Run the background job, and wait for it.", "sweep", answers("What was done.", fields{
 				"keys":      always(intField("Number of keys that were changed.")),
 				"damaged":   always(intField("Number of keys whose stored entry is damaged. They are retried later.")),
 				"failed":    always(intField("Number of keys that could not be changed. They are retried later.")),
 				"suspended": always(boolField("Whether automatic changes are suspended because the clock of this machine has jumped.")),
 			})),
 		},
-		HelpSynopsis: "Run the minutely job, and wait for it.",
-		HelpDescription: `Runs the minutely job immediately: it promotes, rotates and retires versions, continues
+		HelpSynopsis: "Run the background job, and wait for it.",
+		HelpDescription: `Runs the background job immediately: it promotes, rotates and retires versions, continues
 rotations of roles and incidents, cleans up, and stores counted uses.`,
 	}}
 }

@@ -70,7 +70,7 @@ func TestAnImportDisablesOnlyWhatItIsAskedTo(t *testing.T) {
 	run(2, "", "-disable -map=enabled=Status", ask, "cannot ask without a terminal: give -yes")
 	accepted("good", "blocked", "moved", "rotated")
 
-	run(2, "", "-disable -yes -map=enabled=Status", "Disabled 3 keys.", "Row 4, moved: -disable disables this key, but custom_metadata: ", "Row 7, other: the engine has another key for other.")
+	run(2, "", "-disable -yes -map=enabled=Status", "Disabled 3 keys.", "Row 4, moved: -disable disables this key, but the key exists with another contact", "Row 7, other: the engine has another key for other.")
 	for _, key := range []string{keys["blocked"], keys["moved"], keys["rotated"], fresh, keys["ours"]} {
 		m.rejects("DISABLED", key)
 	}

@@ -111,7 +111,7 @@ func TestARolloverOfTwoHundredClientsIsWatched(t *testing.T) {
 	m := enable(t, ownRaft(t), "apikeys")
 	receiver := startReceiver(t, flaky)
 	receiver.hook(m, "all")
-	const overlap, longest = 6 * time.Second, 25 * time.Second
+	const overlap, longest = 10 * time.Second, 35 * time.Second
 	role := []any{"overlap_period", overlap.String(), "extend_until_drained", true, "drain_quiet_period", "1s", "reminders", []int{80}, "rollback_window", "1h"}
 	m.role("fleet", append(role, "max_overlap_period", "1h")...)
 	m.role("stuck", append(role, "max_overlap_period", longest.String())...)

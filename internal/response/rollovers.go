@@ -12,7 +12,7 @@ type Rollover struct {
 	KeyID string  `json:"key_id,omitempty" sent:"always" help:"Id of the key."`
 	From  int     `json:"from" sent:"always" help:"Number of the old version. If there are several, this and the other fields are about the one with the worst health."`
 	To    int     `json:"to" sent:"always" help:"Number of the new version."`
-	Moved float64 `json:"traffic_moved" sent:"always" help:"Share of the new version in the uses of the last half hour, from 0 to 1."`
+	Moved float64 `json:"traffic_moved" sent:"always" help:"Share of the new version in the uses of the last half hour, from 0 to 1. Without any, its share of the sources."`
 
 	Health      string    `json:"health" sent:"always" help:"on_track, stalled, at_risk or failed."`
 	Evidence    []string  `json:"evidence" sent:"always" help:"The reasons for health, as sentences."`

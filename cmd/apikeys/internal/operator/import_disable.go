@@ -60,6 +60,9 @@ func (r *importRun) disableBlocked(ctx context.Context, items []map[string]any, 
 		delete(others[n], "enabled")
 	}
 	apart, err := r.engine.Import(ctx, others, true, r.wish.create)
+	if err == nil {
+		err = r.updateMetadata(ctx, others, apart, try)
+	}
 	if err != nil {
 		return err
 	}
@@ -70,7 +73,9 @@ func (r *importRun) disableBlocked(ctx context.Context, items []map[string]any, 
 				return err
 			}
 		}
-		r.disabled.add(name)
+		if r.disabled.add(name); apart[n].Result == importUpdated {
+			r.updated.add(name)
+		}
 		results[i].Result, results[i].Error = importDisabled, ""
 		if apart[n].Result == importFailed {
 			results[i].Result, results[i].Error = importFailed, "-disable disables this key, but "+apart[n].Error

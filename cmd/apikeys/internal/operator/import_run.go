@@ -150,7 +150,7 @@ func (r *importRun) end(try bool) error {
 	if done, err := r.Data(summary); err != nil {
 		return err
 	} else if !done && !try {
-		before := summary.Unchanged + r.counts[importDisabled] + r.updated.n
+		before := summary.Unchanged + r.counts[importDisabled] + r.counts[importUpdated]
 		r.Say("Imported %s; %d were there before, and %s refused.", plural(summary.Created, "key"), before, console.Subject(summary.Failed, "row", "was", "were"))
 		if r.disabled.n > 0 {
 			r.Say("Disabled %s.", plural(r.disabled.n, "key"))
@@ -249,10 +249,10 @@ func (r *importRun) send(ctx context.Context, batch []imports.Row, try bool) err
 	if len(items) > 0 {
 		var err error
 		if results, err = r.engine.Import(ctx, items, try, r.wish.create); err == nil {
-			err = r.updateMetadata(ctx, items, results, try)
+			err = r.disableBlocked(ctx, items, results, try)
 		}
 		if err == nil {
-			err = r.disableBlocked(ctx, items, results, try)
+			err = r.updateMetadata(ctx, items, results, try)
 		}
 		if err == nil && r.deleted == nil && slices.ContainsFunc(results, func(one engine.ImportResult) bool { return one.Result == importCreated }) {
 			err = r.readDeleted(ctx)
