@@ -28,7 +28,7 @@ func (b *Backend) pathRotate() []*framework.Path {
 		Pattern:      rotatePattern,
 		DisplayAttrs: display("key"),
 		Fields: join(nameFields(), wishFields(), reasonFields(), fields{
-			fieldRequestID: textField("Makes the request idempotent: a second one with the same id within 24 hours does not rotate the key again. " +
+			fieldRequestID: textField("Makes the request idempotent: a second one with the same id within 24 hours does not rotate the key again. A key keeps its last 16 ids. " +
 				"Only the same entity, or the same token if it has none, gets the API key again. 1 to 128 of A-Z a-z 0-9 _ . : -."),
 		}),
 		Operations: map[logical.Operation]framework.OperationHandler{
