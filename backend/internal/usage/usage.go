@@ -241,26 +241,26 @@ func (t *Tracker) markSaved(f *FirstUse) {
 
 // add adds uses, the last of them at now, to the totals in memory and to the counts that the
 // next flush brings to the page.
-func (src *Source) add(now time.Time, n Counts) {
-	src.Count += n.Accepted
-	src.Refused += n.Refused
-	src.Stale += n.Stale
-	src.unflushed.Count += n.Accepted
-	src.unflushed.Refused += n.Refused
-	src.unflushed.Stale += n.Stale
-	src.unflushed.Codes.Add(n.Code, n.Refused, now.UnixMilli())
+func (s *Source) add(now time.Time, n Counts) {
+	s.Count += n.Accepted
+	s.Refused += n.Refused
+	s.Stale += n.Stale
+	s.unflushed.Count += n.Accepted
+	s.unflushed.Refused += n.Refused
+	s.unflushed.Stale += n.Stale
+	s.unflushed.Codes.Add(n.Code, n.Refused, now.UnixMilli())
 	for _, of := range n.Networks {
-		src.unflushed.Networks.Note(of, now)
+		s.unflushed.Networks.Note(of, now)
 	}
 	for _, of := range n.RefusedFrom {
-		src.unflushed.RefusedFrom.Note(of, now)
+		s.unflushed.RefusedFrom.Note(of, now)
 	}
 	if n.Accepted > 0 {
-		src.accepted.Add(page.AcceptedAt(now))
-		src.minutes.Add(now.Unix()/60, n.Accepted, keepMinutes)
-		src.unflushed.Hours.Add(now.Unix()/3600, n.Accepted, page.KeepHours)
+		s.accepted.Add(page.AcceptedAt(now))
+		s.minutes.Add(now.Unix()/60, n.Accepted, keepMinutes)
+		s.unflushed.Hours.Add(now.Unix()/3600, n.Accepted, page.KeepHours)
 	}
-	src.LastUsed = clock.Later(src.LastUsed, now)
+	s.LastUsed = clock.Later(s.LastUsed, now)
 }
 
 // newVersion adds a version to the record. A full record drops its lowest version for it,
