@@ -68,9 +68,9 @@ func differ(a, b []byte) []string {
 	return fields
 }
 
-// Take records an event that the receiver has accepted: the seq-th of its key. An event
-// may come again with the same content. New events must come in the order of their
-// numbers.
+// Take records an event that the receiver has accepted, by the number in its id: a time in
+// whole thousands, plus its place among the events of its key. An event may come again with
+// the same content. New events must ascend, and leave no place out.
 func (e *Events) Take(keyID string, seq int, what Told, body []byte, at time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -89,8 +89,8 @@ func (e *Events) Take(keyID string, seq int, what Told, body []byte, at time.Tim
 		}
 		return
 	}
-	if want := k.last + 1; seq != want {
-		e.wrong = append(e.wrong, Violation{WrongEvent, keyID, 0, at, fmt.Sprintf("event %d (%s) came where %d was to come", seq, what.Type, want)})
+	if want := k.last + 1; seq < want || seq%1000 != want%1000 {
+		e.wrong = append(e.wrong, Violation{WrongEvent, keyID, 0, at, fmt.Sprintf("event %d (%s) came after %d", seq, what.Type, k.last)})
 	}
 	k.last = max(k.last, seq)
 	k.bodies[seq] = slices.Clone(body)

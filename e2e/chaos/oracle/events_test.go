@@ -21,6 +21,8 @@ func TestEvents(t *testing.T) {
 		"none":  {func(*Events) {}, []Told{created}, []Kind{LostEvent}},
 		"last":  {func(e *Events) { e.take(1, created) }, []Told{created, retired}, []Kind{LostEvent}},
 		"hole":  {func(e *Events) { e.take(1, created); e.take(3, retired) }, []Told{created, created, retired}, []Kind{WrongEvent, LostEvent}},
+		"later": {func(e *Events) { e.take(5001, created); e.take(9002, retired) }, []Told{created, retired}, nil},
+		"back":  {func(e *Events) { e.take(9001, created); e.take(5002, retired) }, []Told{created, retired}, []Kind{WrongEvent}},
 		"order": {func(e *Events) { e.take(2, retired); e.take(1, created) }, []Told{created, retired}, []Kind{WrongEvent, WrongEvent, LostEvent}},
 		"other": {func(e *Events) { e.take(1, retired) }, []Told{created}, []Kind{LostEvent}},
 		"time":  {func(e *Events) { e.take(1, Told{"version.created", at(1.5)}) }, []Told{created}, []Kind{LostEvent}},
