@@ -139,6 +139,7 @@ func TestDocsPlaybooksForTheServer(t *testing.T) {
 	at.register(t)
 	at.srv.EnableEngine(t, "apikeys", harness.PluginName)
 	at.typeUnsealKey(t)
+	link(t, harness.Apikeys(t), filepath.Join(at.tools, "apikeys"))
 	dir := at.checkout(t)
 	link(t, at.srv.Audit(t).Path, filepath.Join(dir, "audit.log"))
 	for _, page := range serverPages {
