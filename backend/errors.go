@@ -55,7 +55,7 @@ func respond(err error) (*logical.Response, error) {
 		return nil, logical.CodedError(http.StatusNotFound, redact.Text(gone.text))
 	case errors.Is(err, lifecycle.ErrNoKey):
 		return nil, logical.CodedError(http.StatusNotFound, "there is no such key")
-	case errors.Is(err, lifecycle.ErrBesideImported):
+	case errors.Is(err, lifecycle.ErrSecondaryImported):
 		return logical.ErrorResponse("import_previous: a token in it belongs to a key of this mount, or did and is compromised"), nil
 	case errors.Is(err, lifecycle.ErrImported):
 		return logical.ErrorResponse("import_key, import_sha256: this token belongs to a key of this mount, or did and is compromised"), nil

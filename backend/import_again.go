@@ -54,11 +54,11 @@ func (c *call) sameAsImported(ctx context.Context, k *keyring.Key, result map[st
 	if state.Final() {
 		return badInput("import_key, import_sha256: the token of key %q is %s for good: leave it out of the import. If the key has no newer version, rotate it", k.Name, state)
 	}
-	beside, err := c.besideInput()
+	secondary, err := c.secondaryInput()
 	if err != nil {
 		return err
 	}
-	for i, b := range beside {
+	for i, b := range secondary {
 		number, state := importedVersion(k, b.Digest, now)
 		if state.Final() {
 			return badInput("import_previous: item %d is version %d of key %q, which is %s for good", i+1, number, k.Name, state)
@@ -66,7 +66,7 @@ func (c *call) sameAsImported(ctx context.Context, k *keyring.Key, result map[st
 	}
 	result[fieldResult], result[fieldKeyID], result[fieldState] = importUnchanged, k.ID, state.String()
 	if version == 0 {
-		version = len(k.BesideDigests) + 1 // the version was pruned
+		version = len(k.SecondaryDigests) + 1 // the version was pruned
 	}
 	result[fieldVersion] = version
 	return nil
@@ -106,14 +106,14 @@ func (c *call) plan(ctx context.Context, planned map[string]*keyring.Key, spec l
 	if spec.EndAfter > 0 {
 		k.ExpireTime = lifecycle.EndOf(cause.Now, spec.EndAfter)
 	}
-	var beside []keyring.Material
-	for _, b := range spec.Beside {
+	var secondary []keyring.Material
+	for _, b := range spec.Secondary {
 		if taken(b.Digest) {
-			return lifecycle.ErrBesideImported
+			return lifecycle.ErrSecondaryImported
 		}
-		k.BesideDigests, beside = append(k.BesideDigests, b.Digest), append(beside, keyring.Material{Digest: b.Digest})
+		k.SecondaryDigests, secondary = append(k.SecondaryDigests, b.Digest), append(secondary, keyring.Material{Digest: b.Digest})
 	}
-	planned[spec.Name] = keyring.Create(k, cause, r.Policy(), first, beside...)
+	planned[spec.Name] = keyring.Create(k, cause, r.Policy(), first, secondary...)
 	return nil
 }
 

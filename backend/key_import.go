@@ -14,8 +14,8 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
-// maxBeside is how many tokens can be imported beside the active one.
-const maxBeside = 2
+// maxSecondary is how many tokens can be imported beside the active one.
+const maxSecondary = 2
 
 const fieldImportPreviousEnds = "import_previous_expire_time"
 
@@ -65,8 +65,8 @@ func (c *call) importedDigest() (*token.Digest, error) {
 	return new(token.Sum(plaintext)), nil
 }
 
-// besideInput returns the tokens that are to be imported beside the active one.
-func (c *call) besideInput() ([]lifecycle.Import, error) {
+// secondaryInput returns the tokens that are to be imported beside the active one.
+func (c *call) secondaryInput() ([]lifecycle.Import, error) {
 	given, ends := c.list(fieldImportPrevious), c.list(fieldImportPreviousEnds)
 	if len(ends) > 0 && len(ends) != len(given) {
 		return nil, badInput("import_previous_expire_time must have one item for each of import_previous: %d, got %d", len(given), len(ends))
@@ -80,13 +80,13 @@ func (c *call) besideInput() ([]lifecycle.Import, error) {
 		return nil, err
 	case active == nil:
 		return nil, badInput("import_previous goes with import_key or import_sha256: the token that becomes the active version")
-	case len(given) > maxBeside:
-		return nil, badInput("import_previous must hold at most %d tokens, got %d", maxBeside, len(given))
+	case len(given) > maxSecondary:
+		return nil, badInput("import_previous must hold at most %d tokens, got %d", maxSecondary, len(given))
 	}
-	seen, beside := []token.Digest{*active}, make([]lifecycle.Import, len(given))
+	seen, secondary := []token.Digest{*active}, make([]lifecycle.Import, len(given))
 	for i, text := range given {
 		if c.has(fieldImportSHA256) {
-			if beside[i].Digest, err = token.ParseDigest(text); err != nil {
+			if secondary[i].Digest, err = token.ParseDigest(text); err != nil {
 				return nil, badInput("import_previous: item %d must be the SHA-256 of a token, in 64 hex digits or in base64, as import_sha256 is", i+1)
 			}
 		} else {
@@ -94,20 +94,20 @@ func (c *call) besideInput() ([]lifecycle.Import, error) {
 			if token.ImportableForm(text) != nil {
 				return nil, badInput("import_previous: item %d must be 16 to 512 printable characters without spaces or line breaks", i+1)
 			}
-			beside[i] = lifecycle.Import{Token: text, Digest: token.Sum(text)}
+			secondary[i] = lifecycle.Import{Token: text, Digest: token.Sum(text)}
 		}
-		if slices.ContainsFunc(seen, beside[i].Digest.Equal) {
+		if slices.ContainsFunc(seen, secondary[i].Digest.Equal) {
 			return nil, badInput("import_previous: item %d is there twice: give each token of the client once", i+1)
 		}
-		seen = append(seen, beside[i].Digest)
+		seen = append(seen, secondary[i].Digest)
 		if i < len(ends) && ends[i] != "never" {
 			var ok bool
-			if beside[i].ExpireTime, ok = parseTime(ends[i]); !ok {
+			if secondary[i].ExpireTime, ok = parseTime(ends[i]); !ok {
 				return nil, badInput("import_previous_expire_time: item %d must be a time as in RFC 3339, such as 2027-01-31T00:00:00Z, or never", i+1)
 			}
 		}
 	}
-	return beside, nil
+	return secondary, nil
 }
 
 // importCreated returns import_created_time, zero if there is none.
@@ -131,7 +131,7 @@ func (c *call) fillImport(spec *lifecycle.Spec) (err error) {
 	if spec.ImportToken, spec.ImportDigest, err = c.importInput(); err != nil {
 		return err
 	}
-	if spec.Beside, err = c.besideInput(); err != nil {
+	if spec.Secondary, err = c.secondaryInput(); err != nil {
 		return err
 	}
 	if spec.ImportCreatedTime, err = c.importCreated(); err != nil {
@@ -151,7 +151,7 @@ var errNotImported = badInput("import_created_time is for keys that were made el
 func (b *Backend) create(ctx context.Context, c *call, spec lifecycle.Spec, cause keyring.Cause) (*lifecycle.Made, error) {
 	var imports []lifecycle.Import
 	if spec.ImportToken != "" || spec.ImportDigest != nil {
-		imports = slices.Concat(spec.Beside, []lifecycle.Import{{Token: spec.ImportToken}})
+		imports = slices.Concat(spec.Secondary, []lifecycle.Import{{Token: spec.ImportToken}})
 	}
 	if slices.ContainsFunc(imports, mayHaveID) {
 		wait, err := c.store.ExpectImport(ctx)
@@ -180,21 +180,21 @@ func (c *call) sameImport(k *keyring.Key) error {
 	if digest != nil && !k.MadeFrom(*digest) && !k.MadeFrom(token.Sum(c.text(fieldImportKey))) {
 		return badInput("import_key, import_sha256: key %q exists and was not made with this token; import it under another name", k.Name)
 	}
-	beside, err := c.besideInput()
+	secondary, err := c.secondaryInput()
 	if err != nil || !c.has(fieldImportPrevious) {
 		return err
 	}
-	same := len(beside) == len(k.BesideDigests)
-	for _, b := range beside {
-		same = same && slices.ContainsFunc(k.BesideDigests, b.Digest.Equal)
+	same := len(secondary) == len(k.SecondaryDigests)
+	for _, b := range secondary {
+		same = same && slices.ContainsFunc(k.SecondaryDigests, b.Digest.Equal)
 	}
 	if !same {
-		return badInput("import_previous: key %q exists and was made with %s: they cannot be changed", k.Name, besides(len(k.BesideDigests)))
+		return badInput("import_previous: key %q exists and was made with %s: they cannot be changed", k.Name, secondaries(len(k.SecondaryDigests)))
 	}
 	return nil
 }
 
-func besides(n int) string {
+func secondaries(n int) string {
 	if n == 0 {
 		return "none"
 	}

@@ -192,7 +192,7 @@ func (x *modelMachine) drawTerms(spec *refSpec, data object) {
 	if spec.imported == "" || rapid.Bool().Draw(x.T, "alone") {
 		return
 	}
-	spec.beside, data[fieldImportPrevious] = other, other
+	spec.secondary, data[fieldImportPrevious] = other, other
 	if spec.hashed {
 		data[fieldImportPrevious] = token.Sum(other).Hex()
 	}

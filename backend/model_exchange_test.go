@@ -51,7 +51,7 @@ func (k *refKey) exchange(t time.Time, r refRole, had *refVersion) *refVersion {
 	case had != active:
 	case pending != nil:
 		got = pending
-	case slices.ContainsFunc(k.versions, func(v *refVersion) bool { return v.at(now) == "retiring" && !v.beside && now.Before(v.overlapEnds) }):
+	case slices.ContainsFunc(k.versions, func(v *refVersion) bool { return v.at(now) == "retiring" && !v.secondary && now.Before(v.overlapEnds) }):
 		return nil
 	default:
 		untilUsed := keyring.UntilUsed

@@ -102,7 +102,7 @@ type refVersion struct {
 	// brought is set for imported versions. beside is set if it was imported in addition to
 	// the active one: it does not count towards the limit of accepted versions, and its
 	// overlap begins with the first rotation.
-	brought, beside bool
+	brought, secondary bool
 	// got are the versions for which holders got this one in exchange. unused is set while it waits
 	// for its first use.
 	got    []int
@@ -133,7 +133,7 @@ type refKey struct {
 	ranges     []string
 	note       string // custom_metadata of the name "note", "" for none
 	imported   string // the token that it was made from
-	beside     string // the former token that was imported with it, "" for none
+	secondary  string // the former token that was imported with it, "" for none
 	// forgotten is set once the key has dropped an imported version that was revoked.
 	forgotten bool
 	// expire is when the key as a whole is refused.

@@ -19,7 +19,7 @@ func (k *refKey) add(r refRole) *refVersion {
 }
 
 func (k *refKey) activate(now time.Time, r refRole, v *refVersion) {
-	if v.activated.IsZero() && !v.beside && r.ttl > 0 && !k.leased {
+	if v.activated.IsZero() && !v.secondary && r.ttl > 0 && !k.leased {
 		v.expire = now.Add(r.ttl)
 	}
 	*v = refVersion{

@@ -13,7 +13,7 @@ import (
 type refSpec struct {
 	name, role     string
 	imported       string // the token, "" for a new one
-	beside         string // the former token of the same client, "" for none
+	secondary      string // the former token of the same client, "" for none
 	expire         time.Time
 	disabled       bool
 	hashed         bool // the request has only the hash of the token
@@ -31,20 +31,20 @@ func (m *reference) create(now time.Time, s refSpec) bool {
 	}
 	if old := m.keys[s.name]; old != nil {
 		return s.imported != "" && old.imported == s.imported && old.role == s.role && old.lives(s.imported, now) &&
-			(s.beside == "" || old.beside == s.beside && old.lives(s.beside, now)) && (s.expire.IsZero() || s.expire.Equal(old.expire))
+			(s.secondary == "" || old.secondary == s.secondary && old.lives(s.secondary, now)) && (s.expire.IsZero() || s.expire.Equal(old.expire))
 	}
-	for _, token := range []string{s.imported, s.beside} {
+	for _, token := range []string{s.imported, s.secondary} {
 		if _, used := m.find(token); token != "" && (used != nil || m.buried[token]) {
 			return false
 		}
 	}
 	k := &refKey{
 		name: s.name, role: s.role, scopes: s.scopes, ranges: s.ranges, note: s.note, imported: s.imported,
-		beside: s.beside, expire: s.expire, disabled: s.disabled, recorded: now, rotated: now, requests: map[string]refRequest{},
+		secondary: s.secondary, expire: s.expire, disabled: s.disabled, recorded: now, rotated: now, requests: map[string]refRequest{},
 	}
-	if s.beside != "" {
+	if s.secondary != "" {
 		v := k.add(r)
-		v.state, v.beside, v.brought, v.handover, v.readable, v.token = "retiring", true, true, false, v.readable && !s.hashed, s.beside
+		v.state, v.secondary, v.brought, v.handover, v.readable, v.token = "retiring", true, true, false, v.readable && !s.hashed, s.secondary
 		if r.ttl > 0 {
 			v.expire = now.Add(r.ttl)
 		}

@@ -70,7 +70,7 @@ func (v *refVersion) retire(at time.Time) {
 		v.until = at
 	}
 	v.restorable, v.handover = time.Time{}, false
-	if (v.beside || v.offered() || !v.activated.IsZero()) && v.window > 0 && (v.expire.IsZero() || at.Before(v.expire)) {
+	if (v.secondary || v.offered() || !v.activated.IsZero()) && v.window > 0 && (v.expire.IsZero() || at.Before(v.expire)) {
 		v.restorable = soonest(at.Add(v.window), v.expire)
 	} else {
 		v.readable = false
@@ -138,9 +138,11 @@ func (k *refKey) latest() int { return k.versions[len(k.versions)-1].number }
 
 // awaits reports whether the version was imported beside the active one and the key has not
 // rotated since. Its overlap then has not begun.
-func (v *refVersion) awaits() bool { return v.beside && v.state == "retiring" && v.superseded.IsZero() }
+func (v *refVersion) awaits() bool {
+	return v.secondary && v.state == "retiring" && v.superseded.IsZero()
+}
 
-func (v *refVersion) counts() bool { return !v.beside && !v.offered() }
+func (v *refVersion) counts() bool { return !v.secondary && !v.offered() }
 
 // counted returns how many accepted versions count towards max_accepted_versions.
 func (k *refKey) counted(now time.Time) (n int) {

@@ -156,8 +156,8 @@ func (c *call) importMarks() []any {
 	if digest, err := c.importedDigest(); err == nil && digest != nil {
 		marks = append(marks, *digest)
 	}
-	beside, _ := c.besideInput()
-	for _, b := range beside {
+	secondary, _ := c.secondaryInput()
+	for _, b := range secondary {
 		marks = append(marks, b.Digest)
 	}
 	return marks

@@ -17,7 +17,7 @@ import (
 
 const (
 	// UntilUsed is the ActivationDelay of a version that becomes active when it is first used.
-	UntilUsed = besideTime
+	UntilUsed = secondaryTime
 	// MaxHandedTo is how many networks a version remembers.
 	MaxHandedTo = 16
 )
@@ -45,7 +45,7 @@ func (k *Key) InExchangeFor(number int, now time.Time) (int, error) {
 		return 0, refuse(ErrPendingExists, "a newer API key will take the place of this one at %s: ask again then", formatTime(pending.PromoteAt))
 	}
 	for i := range k.Versions {
-		if old := &k.Versions[i]; !old.Beside && old.StateAt(now) == StateRetiring && now.Before(old.OverlapEnds) {
+		if old := &k.Versions[i]; !old.Secondary && old.StateAt(now) == StateRetiring && now.Before(old.OverlapEnds) {
 			return 0, refuse(ErrWindowFull, "this API key is new: the one before it is accepted until %s, and this one can be replaced after that",
 				formatTime(old.OverlapEnds))
 		}

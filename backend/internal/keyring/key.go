@@ -34,9 +34,9 @@ type Key struct {
 	// as long as the key, so that repeating the import succeeds even when version 1 has been
 	// removed. Older plugins stored none.
 	ImportDigest *token.Digest `json:"import_digest,omitempty"`
-	// BesideDigests are the digests of the tokens that were imported in addition to it. They
+	// SecondaryDigests are the digests of the tokens that were imported in addition to it. They
 	// are kept for the same reason.
-	BesideDigests []token.Digest `json:"beside_digests,omitempty"`
+	SecondaryDigests []token.Digest `json:"beside_digests,omitempty"`
 	// ImportCreatedTime is when the key was made elsewhere, as its import says.
 	ImportCreatedTime time.Time `json:"import_created_time,omitzero"`
 	// ImportEnded is set if the version of an imported token was revoked and has been removed

@@ -100,7 +100,7 @@ func (v *Version) HasLeaked() bool { return v.EndsCompromised || v.State == Stat
 // overlap has begun with the successor that the incident of m has made. end is that of the overlap.
 func (k *Key) Secondary(m JobMark) (numbers []int, end time.Time) {
 	for i := range k.Versions {
-		if v := &k.Versions[i]; v.Beside && !v.HasLeaked() && m.Version > 0 && v.SupersededBy == m.Version {
+		if v := &k.Versions[i]; v.Secondary && !v.HasLeaked() && m.Version > 0 && v.SupersededBy == m.Version {
 			numbers, end = append(numbers, v.Number), clock.Later(end, v.OverlapEnds)
 		}
 	}

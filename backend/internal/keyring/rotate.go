@@ -33,9 +33,9 @@ type RotateOptions struct {
 }
 
 // Create returns a new key with the settings of k, whose version m is active from c.Now. The
-// tokens in beside are imported with it. They become earlier versions, which are accepted until
+// tokens in secondary are imported with it. They become earlier versions, which are accepted until
 // the first rotation. The new key shares no collection with k.
-func Create(k Key, c Cause, p Policy, m Material, beside ...Material) *Key {
+func Create(k Key, c Cause, p Policy, m Material, secondary ...Material) *Key {
 	k.Versions, k.Requests, k.Attempts, k.History = nil, nil, nil, nil
 	k.BoundCIDRs, k.CustomMetadata = slices.Clone(k.BoundCIDRs), maps.Clone(k.CustomMetadata)
 	if k.Scopes != nil {
@@ -51,14 +51,14 @@ func Create(k Key, c Cause, p Policy, m Material, beside ...Material) *Key {
 	}
 	n := &k
 	n.Record(c, EventKeyCreated, 0, "")
-	for _, other := range beside {
+	for _, other := range secondary {
 		n.append(c, other)
 	}
 	number := n.append(c, m)
 	n.at(number).Imported = k.Imported
 	n.makeActive(c, p, number, RotateOptions{})
-	for i := range beside {
-		n.Versions[i].acceptBeside(c, p, beside[i].ExpireTime)
+	for i := range secondary {
+		n.Versions[i].acceptSecondary(c, p, secondary[i].ExpireTime)
 	}
 	return n
 }
@@ -226,8 +226,8 @@ func (k *Key) makeActive(c Cause, p Policy, number int, o RotateOptions) {
 		k.endOlder(c, number)
 	}
 	v := k.at(number)
-	first := v.ActivatedTime.IsZero() && !v.Beside
-	v.State, v.Beside = StateActive, false
+	first := v.ActivatedTime.IsZero() && !v.Secondary
+	v.State, v.Secondary = StateActive, false
 	v.ActivatedTime = c.Now
 	v.SupersededBy = 0
 	v.SupersededTime, v.OverlapEnds, v.AcceptedUntil = time.Time{}, time.Time{}, time.Time{}

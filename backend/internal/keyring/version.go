@@ -40,9 +40,9 @@ type Version struct {
 	// Imported is set if the token was made elsewhere. It has no key id in it, and is found by
 	// its digest.
 	Imported bool `json:"imported,omitempty"`
-	// Beside is set on a version that was imported in addition to the active one, until it
+	// Secondary is set on a version that was imported in addition to the active one, until it
 	// becomes active itself. Such versions do not count towards Policy.MaxAccepted.
-	Beside bool `json:"beside,omitempty"`
+	Secondary bool `json:"beside,omitempty"`
 
 	CreatedTime   time.Time `json:"created_time"`
 	ActivatedTime time.Time `json:"activated_time,omitzero"`

@@ -31,9 +31,9 @@ type Spec struct {
 	// ImportToken or ImportDigest, where set, is a token made elsewhere.
 	ImportToken  string
 	ImportDigest *token.Digest
-	// Beside are more tokens of the same client, accepted until the key is first
+	// Secondary are more tokens of the same client, accepted until the key is first
 	// rotated, and ImportCreatedTime is when the key was made elsewhere.
-	Beside            []Import
+	Secondary         []Import
 	ImportCreatedTime time.Time
 
 	// Lease and ExpireTime belong to leased keys.
@@ -80,9 +80,9 @@ func (kp *Keeper) Create(ctx context.Context, spec Spec, cause keyring.Cause) (*
 			return earlier, err
 		}
 	}
-	imported, besides := spec.importDigest(), spec.besideDigests()
+	imported, secondaries := spec.importDigest(), spec.secondaryDigests()
 	if imported != nil {
-		defer kp.Store.LockDigests(append(besides, *imported))()
+		defer kp.Store.LockDigests(append(secondaries, *imported))()
 		if err := kp.checkImports(ctx, &spec, *imported); err != nil {
 			return nil, err
 		}
@@ -92,9 +92,9 @@ func (kp *Keeper) Create(ctx context.Context, spec Spec, cause keyring.Cause) (*
 	if err != nil {
 		return nil, err
 	}
-	beside := make([]keyring.Material, len(spec.Beside))
-	for i, b := range spec.Beside {
-		if beside[i], err = kp.imported(r, id, i+1, b); err != nil {
+	secondary := make([]keyring.Material, len(spec.Secondary))
+	for i, b := range spec.Secondary {
+		if secondary[i], err = kp.imported(r, id, i+1, b); err != nil {
 			return nil, err
 		}
 	}
@@ -105,8 +105,8 @@ func (kp *Keeper) Create(ctx context.Context, spec Spec, cause keyring.Cause) (*
 	k := keyring.Create(keyring.Key{
 		ID: id, Name: spec.Name, Role: spec.Role, Disabled: spec.Disabled, Imported: imported != nil, ImportDigest: imported,
 		Scopes: spec.Scopes, BoundCIDRs: spec.BoundCIDRs, CustomMetadata: spec.CustomMetadata, Lease: spec.Lease,
-		BesideDigests: besides, ImportCreatedTime: spec.ImportCreatedTime, ExpireTime: spec.EndTime,
-	}, cause, r.Policy(), material, beside...)
+		SecondaryDigests: secondaries, ImportCreatedTime: spec.ImportCreatedTime, ExpireTime: spec.EndTime,
+	}, cause, r.Policy(), material, secondary...)
 	if k.Leased() {
 		k.Versions[0].ExpireTime = spec.ExpireTime
 	}
@@ -133,15 +133,15 @@ func (kp *Keeper) Importable(ctx context.Context, spec Spec) error {
 	return nil
 }
 
-// checkImports returns ErrImported, or ErrBesideImported, if a token of spec is in use in this
+// checkImports returns ErrImported, or ErrSecondaryImported, if a token of spec is in use in this
 // mount, or was and is compromised.
 func (kp *Keeper) checkImports(ctx context.Context, spec *Spec, imported token.Digest) error {
 	if err := kp.checkUnused(ctx, imported, spec.ImportToken); err != nil {
 		return err
 	}
-	for _, b := range spec.Beside {
+	for _, b := range spec.Secondary {
 		if err := kp.checkUnused(ctx, b.Digest, b.Token); errors.Is(err, ErrImported) {
-			return ErrBesideImported
+			return ErrSecondaryImported
 		} else if err != nil {
 			return err
 		}
@@ -155,9 +155,9 @@ func EndOf(made time.Time, life time.Duration) time.Time {
 	return made.Add(life).UTC().Truncate(time.Second)
 }
 
-func (spec *Spec) besideDigests() []token.Digest {
+func (spec *Spec) secondaryDigests() []token.Digest {
 	var digests []token.Digest
-	for _, b := range spec.Beside {
+	for _, b := range spec.Secondary {
 		digests = append(digests, b.Digest)
 	}
 	return digests
@@ -208,7 +208,7 @@ func (kp *Keeper) material(ctx context.Context, spec Spec, r *role.Role, id stri
 	if imported == nil {
 		return kp.Mint(ctx, r, &keyring.Key{ID: id, Name: spec.Name, Role: spec.Role, CustomMetadata: spec.CustomMetadata, Lease: spec.Lease})
 	}
-	m, err := kp.imported(r, id, len(spec.Beside)+1, Import{Token: spec.ImportToken, Digest: *imported})
+	m, err := kp.imported(r, id, len(spec.Secondary)+1, Import{Token: spec.ImportToken, Digest: *imported})
 	return "", m, err
 }
 

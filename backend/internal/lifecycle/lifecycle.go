@@ -38,8 +38,8 @@ var (
 	ErrNoRole   = errors.New("there is no such role")
 	ErrExists   = errors.New("the name is taken")
 	ErrImported = errors.New("the token is in use already")
-	// ErrBesideImported is ErrImported of one of Spec.Beside.
-	ErrBesideImported = fmt.Errorf("beside the active one: %w", ErrImported)
+	// ErrSecondaryImported is ErrImported of one of Spec.Secondary.
+	ErrSecondaryImported = fmt.Errorf("beside the active one: %w", ErrImported)
 )
 
 // Keeper makes and changes the keys of one mount. All of its fields are required.

@@ -13,17 +13,17 @@ import (
 // accepted until the key is first rotated, and then for the overlap of that
 // rotation.
 
-// besideTime is how long such versions are accepted if the key is never rotated. They are
+// secondaryTime is how long such versions are accepted if the key is never rotated. They are
 // stored as retiring, with this as their overlap, so that verifiers need no rule for them.
-const besideTime = 100 * 365 * 24 * time.Hour
+const secondaryTime = 100 * 365 * 24 * time.Hour
 
-// besideReason is the reason that such a version has until its overlap begins.
-const besideReason = "imported beside the active version: accepted until the first rotation, and then for its overlap"
+// secondaryReason is the reason that such a version has until its overlap begins.
+const secondaryReason = "imported beside the active version: accepted until the first rotation, and then for its overlap"
 
 // AwaitsRotation reports whether v was imported in addition to the active version and its
 // overlap has not begun. No rollover is under way because of such a version.
 func (v *Version) AwaitsRotation() bool {
-	return v.Beside && v.State == StateRetiring && v.SupersededTime.IsZero()
+	return v.Secondary && v.State == StateRetiring && v.SupersededTime.IsZero()
 }
 
 // missedRotation reports whether v, which awaits the first rotation, has missed it: a version
@@ -47,11 +47,11 @@ func (k *Key) beginMissedOverlaps(c Cause, p Policy) (changed bool) {
 	return changed
 }
 
-// acceptBeside makes v accepted in addition to the active version, until the key is first
+// acceptSecondary makes v accepted in addition to the active version, until the key is first
 // rotated, and at most until end if that is set.
-func (v *Version) acceptBeside(c Cause, p Policy, end time.Time) {
-	v.State, v.Imported, v.Beside, v.Reason = StateRetiring, true, true, besideReason
-	v.OverlapEnds = c.Now.Add(besideTime)
+func (v *Version) acceptSecondary(c Cause, p Policy, end time.Time) {
+	v.State, v.Imported, v.Secondary, v.Reason = StateRetiring, true, true, secondaryReason
+	v.OverlapEnds = c.Now.Add(secondaryTime)
 	if p.VersionTTL > 0 {
 		v.ExpireTime = c.Now.Add(p.VersionTTL)
 	}
@@ -64,7 +64,7 @@ func (v *Version) acceptBeside(c Cause, p Policy, end time.Time) {
 
 // counts reports whether v counts towards Policy.MaxAccepted while it is accepted. Offered versions
 // do not, nor do those that were imported in addition to another.
-func (v *Version) counts() bool { return !v.Beside && !v.Offered() }
+func (v *Version) counts() bool { return !v.Secondary && !v.Offered() }
 
 // countAccepted returns how many of the versions that are accepted at now count.
 func (k *Key) countAccepted(now time.Time) int {
