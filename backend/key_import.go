@@ -148,7 +148,7 @@ var errNotImported = badInput("import_created_time is for keys that were made el
 // create makes a key. Verifiers may refuse a token without asking if this mount has not made
 // the id in it. Before such a token is imported, create waits until no verifier does that any
 // more.
-func (b *Backend) create(ctx context.Context, c *call, spec lifecycle.Spec, cause keyring.Cause) (*lifecycle.Made, error) {
+func (b *Backend) create(ctx context.Context, c *call, spec lifecycle.Spec, cause keyring.Cause) (*lifecycle.Result, error) {
 	var imports []lifecycle.Import
 	if spec.ImportToken != "" || spec.ImportDigest != nil {
 		imports = slices.Concat(spec.Secondary, []lifecycle.Import{{Token: spec.ImportToken}})

@@ -39,7 +39,7 @@ func leasedAnswerFields() fields {
 }
 
 // leased returns the answer that hands out a version with a lease of its own.
-func (b *Backend) leased(m *lifecycle.Made, ttl time.Duration) *logical.Response {
+func (b *Backend) leased(m *lifecycle.Result, ttl time.Duration) *logical.Response {
 	v, _ := m.Key.Version(m.Version)
 	resp := b.Secret(leasedKeyType).Response(map[string]any{
 		fieldAPIKey: m.Token, fieldKeyID: m.Key.ID, fieldVersion: m.Version,

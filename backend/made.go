@@ -8,7 +8,7 @@ import (
 )
 
 // madeAnswer returns the answer of an operation that made a version.
-func madeAnswer(m *lifecycle.Made) map[string]any {
+func madeAnswer(m *lifecycle.Result) map[string]any {
 	data := map[string]any{fieldKeyID: m.Key.ID, fieldVersion: m.Version}
 	if v, kept := m.Key.Version(m.Version); kept {
 		data[fieldState] = v.State.String()

@@ -55,14 +55,14 @@ func (b *Backend) readCreds(ctx context.Context, c *call) (*logical.Response, er
 	if owner.EntityID == "" {
 		owner.Accessor = c.accessor()
 	}
-	made, err := c.keeper.Create(ctx, lifecycle.Spec{Role: name, Lease: owner, ExpireTime: now.Add(ttl)}, cause)
+	result, err := c.keeper.Create(ctx, lifecycle.Spec{Role: name, Lease: owner, ExpireTime: now.Add(ttl)}, cause)
 	if err != nil {
 		return nil, b.createError(err, name)
 	}
-	c.warnClosed(made.Key, made.Role.Policy())
+	c.warnClosed(result.Key, result.Role.Policy())
 	// If Vault repeats the request, less time is left. A ttl of 0 would mean the default.
-	v, _ := made.Key.Version(made.Version)
-	return b.leased(made, max(time.Second, min(ttl, v.ExpireTime.Sub(now).Truncate(time.Second)))), nil
+	v, _ := result.Key.Version(result.Version)
+	return b.leased(result, max(time.Second, min(ttl, v.ExpireTime.Sub(now).Truncate(time.Second)))), nil
 }
 
 // leaseOf returns the key and the version to which a lease belongs.

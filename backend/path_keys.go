@@ -121,7 +121,7 @@ func (b *Backend) createKey(ctx context.Context, c *call) (*logical.Response, er
 	if err != nil {
 		return nil, err
 	}
-	made, err := b.create(ctx, c, spec, cause)
+	result, err := b.create(ctx, c, spec, cause)
 	if errors.Is(err, lifecycle.ErrExists) {
 		// Another request has made the key since the existence check.
 		return b.updateKey(ctx, c)
@@ -129,10 +129,10 @@ func (b *Backend) createKey(ctx context.Context, c *call) (*logical.Response, er
 	if err != nil {
 		return nil, b.createError(err, spec.Role)
 	}
-	if !made.Key.Disabled { // else the caller has asked for that
-		c.warnClosed(made.Key, made.Role.Policy())
+	if !result.Key.Disabled { // else the caller has asked for that
+		c.warnClosed(result.Key, result.Role.Policy())
 	}
-	return &logical.Response{Data: madeAnswer(made)}, nil
+	return &logical.Response{Data: madeAnswer(result)}, nil
 }
 
 func (b *Backend) updateKey(ctx context.Context, c *call) (*logical.Response, error) {

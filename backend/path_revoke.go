@@ -66,32 +66,32 @@ func (b *Backend) revokeKey(ctx context.Context, c *call) (*logical.Response, er
 		return nil, badInput("version or all=true is required, and not both: version is a number from 1 to %d", k.Latest())
 	}
 	o := keyring.RevokeOptions{Version: version, All: c.flag(fieldAll), Compromised: c.flag(fieldCompromised), Force: c.flag(fieldForce)}
-	made, changed, err := c.keeper.Revoke(ctx, k.ID, o, c.flag(fieldRotate), cause)
+	result, changed, err := c.keeper.Revoke(ctx, k.ID, o, c.flag(fieldRotate), cause)
 	if err != nil {
 		return nil, err
 	}
-	data := map[string]any{fieldKeyID: made.Key.ID, "revoked": made.Retired}
-	if v, ok := k.Active(); ok && slices.Contains(made.Retired, v.Number) {
+	data := map[string]any{fieldKeyID: result.Key.ID, "revoked": result.Retired}
+	if v, ok := k.Active(); ok && slices.Contains(result.Retired, v.Number) {
 		c.warnOfReplaced(k, v)
 	}
 	if !changed {
 		c.warn("nothing changed: it had ended so before")
 	}
-	if made.Version > 0 {
-		c.warnClosed(made.Key, made.Role.Policy())
+	if result.Version > 0 {
+		c.warnClosed(result.Key, result.Role.Policy())
 		if !o.Compromised && !o.All {
-			c.warnOfOffer(k, made.Key)
+			c.warnOfOffer(k, result.Key)
 		}
-		v, _ := made.Key.Version(made.Version)
-		data[fieldVersion], data[fieldState] = made.Version, v.State.String()
-		putIfSet(data, fieldAPIKey, made.Token)
-		if made.Unreadable != nil {
+		v, _ := result.Key.Version(result.Version)
+		data[fieldVersion], data[fieldState] = result.Version, v.State.String()
+		putIfSet(data, fieldAPIKey, result.Token)
+		if result.Unreadable != nil {
 			c.logger.Error("the API key of a version that has become active cannot be decrypted; clients cannot read it",
-				"key_id", made.Key.ID, "version", made.Version, "error", made.Unreadable)
+				"key_id", result.Key.ID, "version", result.Version, "error", result.Unreadable)
 			c.warn(fmt.Sprintf("version %d is active now, but its API key cannot be shown, nor read by clients, because what is stored of it is "+
-				"damaged: rotate the key, and give the new one to its client", made.Version))
+				"damaged: rotate the key, and give the new one to its client", result.Version))
 		}
-	} else if _, ok := made.Key.Active(); !ok {
+	} else if _, ok := result.Key.Active(); !ok {
 		c.warn("the key has no active version: static-creds answers 404 and automation leaves it alone until it is rotated")
 	}
 	return &logical.Response{Data: data}, nil

@@ -60,43 +60,43 @@ func (b *Backend) rotateKey(ctx context.Context, c *call) (*logical.Response, er
 	if wish.RequestID = c.text(fieldRequestID); wish.RequestID != "" && !requestIDShape.MatchString(wish.RequestID) {
 		return nil, badInput("request_id must be 1 to 128 of A-Z a-z 0-9 _ . : -")
 	}
-	made, err := c.keeper.Rotate(ctx, k.ID, wish, cause)
+	result, err := c.keeper.Rotate(ctx, k.ID, wish, cause)
 	if err != nil {
 		return nil, err
 	}
-	c.warnShortOverlap(made)
-	c.warnOfOffer(k, made.Key)
+	c.warnShortOverlap(result)
+	c.warnOfOffer(k, result.Key)
 	if !wish.CutsOver() {
-		c.warnOfRecentRotation(k, made.Key)
+		c.warnOfRecentRotation(k, result.Key)
 	}
-	if v, ok := made.Key.Version(made.Version); ok && v.State == keyring.StatePending {
-		delay := made.Role.ActivationDelay
+	if v, ok := result.Key.Version(result.Version); ok && v.State == keyring.StatePending {
+		delay := result.Role.ActivationDelay
 		if wish.ActivationDelay != nil {
 			delay = *wish.ActivationDelay
 		}
 		if v.PromoteAt.Before(v.CreatedTime.Add(delay)) {
 			c.warn(fmt.Sprintf("version %d becomes active at %s, before its activation_delay is over, because the active version reaches its version_ttl",
-				made.Version, stamp(v.PromoteAt)))
+				result.Version, stamp(v.PromoteAt)))
 		}
 	}
-	if made.Key.SentByAnother(cause, wish.RequestID) {
-		made.Token = ""
+	if result.Key.SentByAnother(cause, wish.RequestID) {
+		result.Token = ""
 		c.warn("another caller has sent this request_id, so the key was not rotated again, and its API key is not shown: " +
 			"to get a new one, choose another request_id")
-	} else if made.Token == "" {
+	} else if result.Token == "" {
 		c.warn("the API key of this version is not stored and cannot be shown again")
-		if _, kept := made.Key.Version(made.Version); !kept {
+		if _, kept := result.Key.Version(result.Version); !kept {
 			c.warn("the version that this request made has ended and is forgotten")
 		}
 	}
-	data := madeAnswer(made)
-	putRetired(data, made)
+	data := madeAnswer(result)
+	putRetired(data, result)
 	return &logical.Response{Data: data}, nil
 }
 
 // warnShortOverlap adds a warning if the overlap that has now begun ends before all clients
 // look for a new version.
-func (c *call) warnShortOverlap(m *lifecycle.Made) {
+func (c *call) warnShortOverlap(m *lifecycle.Result) {
 	former := supersededBy(m.Key, m.Version)
 	if former == nil {
 		return

@@ -46,11 +46,11 @@ func (b *Backend) rotateLeased(ctx context.Context, c *call) (*logical.Response,
 		}
 		return errNotYours
 	}
-	made, ttl, err := c.keeper.RotateLeased(ctx, c.text(fieldKeyID), allowed, c.optionalDuration(fieldOverlapPeriod), b.leaseTTL(c, 0), cause)
+	result, ttl, err := c.keeper.RotateLeased(ctx, c.text(fieldKeyID), allowed, c.optionalDuration(fieldOverlapPeriod), b.leaseTTL(c, 0), cause)
 	if err != nil {
 		return nil, err
 	}
-	resp := b.leased(made, ttl)
-	putRetired(resp.Data, made)
+	resp := b.leased(result, ttl)
+	putRetired(resp.Data, result)
 	return resp, nil
 }

@@ -219,25 +219,25 @@ func (b *Backend) rotateSelf(ctx context.Context, c *call) (*logical.Response, e
 		return nil, err
 	}
 	doubtful := anomaly.NeverUsedFrom(now, network, seen, unknown)
-	made, err := c.keeper.Exchange(ctx, h.key.ID, h.from(c), doubtful, h.version, keyring.Cause{Actor: rotateSelfPattern, Request: c.req.ID})
+	result, err := c.keeper.Exchange(ctx, h.key.ID, h.from(c), doubtful, h.version, keyring.Cause{Actor: rotateSelfPattern, Request: c.req.ID})
 	if err != nil {
 		return nil, err
 	}
-	if made.Token == "" { // what has taken its place is not stored
+	if result.Token == "" { // what has taken its place is not stored
 		return nil, errNotHeld
 	}
-	if made.Version != h.verdict.Version {
+	if result.Version != h.verdict.Version {
 		c.sightings.addOnce(sighting{keyID: h.key.ID, version: h.verdict.Version, kind: sawExchange, network: network})
 	}
-	v, _ := made.Key.Version(made.Version)
-	overlap := made.Role.OverlapPeriod
+	v, _ := result.Key.Version(result.Version)
+	overlap := result.Role.OverlapPeriod
 	if v.State == keyring.StatePending {
 		overlap = v.PlannedOverlap
 	}
 	data := map[string]any{
-		fieldAPIKey: made.Token, fieldKeyID: made.Key.ID, fieldVersion: v.Number, fieldState: v.State.String(), fieldOverlapPeriod: seconds(overlap),
+		fieldAPIKey: result.Token, fieldKeyID: result.Key.ID, fieldVersion: v.Number, fieldState: v.State.String(), fieldOverlapPeriod: seconds(overlap),
 	}
-	old, _ := made.Key.Version(h.verdict.Version)
+	old, _ := result.Key.Version(h.verdict.Version)
 	putTime(data, fieldOverlapEnds, old.OverlapEnds)
 	return &logical.Response{Data: data}, nil
 }

@@ -61,9 +61,9 @@ func retiredFields() fields {
 }
 
 // putRetired adds the versions that a rotation has ended to its answer, if there are any.
-func putRetired(data map[string]any, made *lifecycle.Made) {
-	if len(made.Retired) > 0 {
-		data[fieldRetired] = made.Retired
+func putRetired(data map[string]any, result *lifecycle.Result) {
+	if len(result.Retired) > 0 {
+		data[fieldRetired] = result.Retired
 	}
 }
 

@@ -23,51 +23,51 @@ import (
 //
 // If the token was only in the answer that was lost, a new one takes its place, and next is a
 // changed copy of k, which the caller commits. Otherwise next is k itself.
-func (kp *Keeper) madeBefore(k *keyring.Key, r *role.Role, earlier keyring.Request, now time.Time) (next *keyring.Key, made *Made, err error) {
-	made = &Made{Version: earlier.Version, Retired: earlier.Retired}
+func (kp *Keeper) madeBefore(k *keyring.Key, r *role.Role, earlier keyring.Request, now time.Time) (next *keyring.Key, result *Result, err error) {
+	result = &Result{Version: earlier.Version, Retired: earlier.Retired}
 	lost := earlier.Parameters == "" // Vault repeats a request only if the answer was lost
 	v, kept := k.Version(earlier.Version)
 	switch {
 	case !kept:
 	case lost && len(v.Handover) > 0:
-		made.Token, err = kp.Store.Unseal(k.ID, v.Number, v.Handover)
+		result.Token, err = kp.Store.Unseal(k.ID, v.Number, v.Handover)
 	case len(v.Sealed) == 0 && earlier.Unkept && v.AcceptedAt(k.Now(now)):
-		if made.Token, err = token.New(kp.Rand, r.Format(), k.ID); err != nil {
-			return k, made, fmt.Errorf("make a token: %w", err)
+		if result.Token, err = token.New(kp.Rand, r.Format(), k.ID); err != nil {
+			return k, result, fmt.Errorf("make a token: %w", err)
 		}
-		return k.Replace(v.Number, token.Sum(made.Token)), made, nil
+		return k.Replace(v.Number, token.Sum(result.Token)), result, nil
 	default:
-		made.Token, err = kp.Reveal(k, v)
+		result.Token, err = kp.Reveal(k, v)
 	}
-	return k, made, err
+	return k, result, err
 }
 
 // createdBefore returns the key with this id, as Create returns it, if an earlier attempt at
 // the same request has created it. Otherwise it returns nil.
-func (kp *Keeper) createdBefore(ctx context.Context, id string, cause keyring.Cause) (*Made, error) {
-	var made *Made
+func (kp *Keeper) createdBefore(ctx context.Context, id string, cause keyring.Cause) (*Result, error) {
+	var result *Result
 	_, after, r, err := kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (next *keyring.Key, err error) {
 		earlier, repeated := k.FindEarlier(cause.Request, "", now)
 		if !repeated || earlier.Version == 0 { // or it has changed a key that somebody else had made
 			return k, nil
 		}
-		next, made, err = kp.madeBefore(k, r, earlier, now)
+		next, result, err = kp.madeBefore(k, r, earlier, now)
 		return next, err
 	})
 	switch {
 	case errors.Is(err, ErrNoKey):
 		return nil, nil
-	case err != nil || made == nil:
+	case err != nil || result == nil:
 		return nil, err
 	}
-	made.Key, made.Role = after, r
-	return made, nil
+	result.Key, result.Role = after, r
+	return result, nil
 }
 
 // newID returns an unused id for a new key. If an earlier attempt at the same request has
 // created a key without a name, newID returns that key, too, and nothing is to be made. It
 // finds it because the id of such a key is derived from the id of the request.
-func (kp *Keeper) newID(ctx context.Context, spec Spec, cause keyring.Cause) (string, *Made, error) {
+func (kp *Keeper) newID(ctx context.Context, spec Spec, cause keyring.Cause) (string, *Result, error) {
 	if spec.Name == "" && cause.Request != "" {
 		id, err := kp.Store.NewID(rand.NewChaCha8(sha256.Sum256([]byte(cause.Request))))
 		if err != nil {
@@ -77,13 +77,13 @@ func (kp *Keeper) newID(ctx context.Context, spec Spec, cause keyring.Cause) (st
 		if earlier == nil || err != nil {
 			return id, nil, err
 		}
-		made, err := kp.createdBefore(ctx, id, cause)
+		result, err := kp.createdBefore(ctx, id, cause)
 		if err != nil {
 			return "", nil, err
 		}
-		if made != nil {
-			if v, _ := made.Key.Version(made.Version); v.AcceptedAt(kp.Store.Now()) {
-				return id, made, nil
+		if result != nil {
+			if v, _ := result.Key.Version(result.Version); v.AcceptedAt(kp.Store.Now()) {
+				return id, result, nil
 			}
 		}
 	}

@@ -228,10 +228,10 @@ func TestRequestIDs(t *testing.T) {
 	w := newWorld(t)
 	id := w.create(lifecycle.Spec{Name: "a"}).Key.ID
 	wish := lifecycle.RotateOverrides{RequestID: "r1", Overlap: new(time.Hour)}
-	made := w.rotate(id, wish)
+	result := w.rotate(id, wish)
 	for range 2 {
 		again := w.rotate(id, wish)
-		if again.Version != 2 || again.Token != made.Token || again.Key.Latest() != 2 {
+		if again.Version != 2 || again.Token != result.Token || again.Key.Latest() != 2 {
 			t.Errorf("the replay made version %d", again.Version)
 		}
 		w.crash()
@@ -279,12 +279,12 @@ func TestConcurrentRotatesWithOneRequestIDMakeOneVersion(t *testing.T) {
 	var all sync.WaitGroup
 	for i := range tokens {
 		all.Go(func() {
-			made, err := w.keeper.Rotate(t.Context(), id, lifecycle.RotateOverrides{RequestID: "same"}, byTest())
+			result, err := w.keeper.Rotate(t.Context(), id, lifecycle.RotateOverrides{RequestID: "same"}, byTest())
 			if err != nil {
 				t.Error(err)
 				return
 			}
-			tokens[i] = made.Token
+			tokens[i] = result.Token
 		})
 	}
 	all.Wait()
@@ -361,7 +361,7 @@ func TestConcurrentLifeOfOneName(t *testing.T) {
 	for range 4 {
 		all.Go(func() {
 			for range 25 {
-				made, err := w.keeper.Create(t.Context(), lifecycle.Spec{Name: "same", Role: "r", ImportToken: importedToken}, byTest())
+				result, err := w.keeper.Create(t.Context(), lifecycle.Spec{Name: "same", Role: "r", ImportToken: importedToken}, byTest())
 				if errors.Is(err, lifecycle.ErrExists) || errors.Is(err, lifecycle.ErrImported) {
 					continue
 				}
@@ -369,11 +369,11 @@ func TestConcurrentLifeOfOneName(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				if k, err := w.keeper.Store.KeyByName(t.Context(), "same"); err != nil || k == nil || k.ID != made.Key.ID {
+				if k, err := w.keeper.Store.KeyByName(t.Context(), "same"); err != nil || k == nil || k.ID != result.Key.ID {
 					t.Errorf("a key just made is not found by its name: %v, %v", k, err)
 				}
 				unlock := w.keeper.Store.LockName("same")
-				err = w.keeper.Delete(t.Context(), made.Key.ID, byTest())
+				err = w.keeper.Delete(t.Context(), result.Key.ID, byTest())
 				unlock()
 				if err != nil {
 					t.Error(err)
@@ -430,9 +430,9 @@ func TestDisabledKeys(t *testing.T) {
 func TestALeasedKeyIsForgottenADayAfterItsEnd(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	made := w.create(lifecycle.Spec{Lease: &keyring.Lease{EntityID: "e"}, ExpireTime: start.Add(50 * time.Hour)})
+	result := w.create(lifecycle.Spec{Lease: &keyring.Lease{EntityID: "e"}, ExpireTime: start.Add(50 * time.Hour)})
 	other := w.create(lifecycle.Spec{Lease: &keyring.Lease{EntityID: "e"}, ExpireTime: start.Add(50 * time.Hour)})
-	id := made.Key.ID
+	id := result.Key.ID
 	w.run(30*time.Hour, nil)
 	w.expectStates(id, "1 active") // it does not rotate by itself
 	// One key is revoked, and the other one expires.
@@ -448,7 +448,7 @@ func TestALeasedKeyIsForgottenADayAfterItsEnd(t *testing.T) {
 	if w.key(other.Key.ID) == nil {
 		t.Error("forgotten before a day was over")
 	}
-	if code := w.verify(made.Token); code == record.CodeValid {
+	if code := w.verify(result.Token); code == record.CodeValid {
 		t.Error("valid after its lease")
 	}
 	w.run(2*time.Hour, nil)
@@ -585,15 +585,15 @@ func TestRefileFindsLostKeys(t *testing.T) {
 func TestClockSetBack(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	made := w.create(lifecycle.Spec{Name: "a"})
-	id := made.Key.ID
+	result := w.create(lifecycle.Spec{Name: "a"})
+	id := result.Key.ID
 	w.rotate(id, lifecycle.RotateOverrides{})
 	w.run(2*time.Hour, nil)
 	w.expectStates(id, "1 retired, 2 active")
 	w.clock.Leap(-90 * time.Minute)
 	w.mustTick()
 	w.expectStates(id, "1 retired, 2 active")
-	if code := w.verify(made.Token); code != record.CodeRetired {
+	if code := w.verify(result.Token); code != record.CodeRetired {
 		t.Errorf("with the clock set back the retired token is %s", code)
 	}
 	again := w.rotate(id, lifecycle.RotateOverrides{})
@@ -617,8 +617,8 @@ func TestExtendUntilDrained(t *testing.T) {
 		r.ExtendUntilDrained, r.MaxOverlapPeriod, r.RotationPeriod = true, 10*time.Hour, 0
 	})
 	for _, drains := range []bool{true, false} {
-		made := w.create(lifecycle.Spec{Name: fmt.Sprintf("drains-%v", drains), Role: "patient"})
-		id := made.Key.ID
+		result := w.create(lifecycle.Spec{Name: fmt.Sprintf("drains-%v", drains), Role: "patient"})
+		id := result.Key.ID
 		w.rotate(id, lifecycle.RotateOverrides{})
 		promoted := w.clock.Now()
 		source := usage.SourceName("caller", "eu")

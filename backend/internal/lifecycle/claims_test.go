@@ -75,8 +75,8 @@ func TestWhatIsNotKeptIsHandedOverAndForgotten(t *testing.T) {
 	w.copyOwed(id)
 	w.expectStates(id, "1 retiring, 2 active")
 	w.handed(o, id, 2)
-	made := w.rotate(id, lifecycle.RotateOverrides{})
-	if made.Token == "" {
+	result := w.rotate(id, lifecycle.RotateOverrides{})
+	if result.Token == "" {
 		t.Error("a rotation by hand answers no key")
 	}
 	w.copyOwed(id)
@@ -273,7 +273,7 @@ func TestNothingIsKeptForNobody(t *testing.T) {
 	t.Parallel()
 	w, o, id := unread(t, nil)
 	o.nobody = "there is no webhook"
-	if made := w.rotate(id, lifecycle.RotateOverrides{}); made.Token == "" {
+	if result := w.rotate(id, lifecycle.RotateOverrides{}); result.Token == "" {
 		t.Error("a rotation by hand answers no key")
 	}
 	if v, _ := w.key(id).Version(2); len(v.Handover) != 0 || len(v.Sealed) != 0 {
@@ -354,11 +354,11 @@ func TestARoleThatComesToKeepKeysKeepsThePendingOne(t *testing.T) {
 	for name, promote := range map[string]func(w *world, id string){
 		"by itself": func(w *world, _ string) { w.run(25*time.Hour, nil) },
 		"revoke": func(w *world, id string) {
-			made, changed, err := w.keeper.Revoke(w.t.Context(), id, keyring.RevokeOptions{Version: 1}, true, byTest())
-			if err != nil || !changed || made.Token == "" || made.Version != 2 {
-				w.t.Errorf("version %d, changed %t, a token of %d bytes: %v", made.Version, changed, len(made.Token), err)
+			result, changed, err := w.keeper.Revoke(w.t.Context(), id, keyring.RevokeOptions{Version: 1}, true, byTest())
+			if err != nil || !changed || result.Token == "" || result.Version != 2 {
+				w.t.Errorf("version %d, changed %t, a token of %d bytes: %v", result.Version, changed, len(result.Token), err)
 			}
-			w.note(made)
+			w.note(result)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

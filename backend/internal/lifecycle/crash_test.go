@@ -80,8 +80,8 @@ func scenarios() map[string]scenario {
 		"create": {
 			prepare: func(*world) string { return "" },
 			do: func(w *world, _ string) error {
-				made, err := w.keeper.Create(w.t.Context(), lifecycle.Spec{Name: "client", Role: "r"}, byTest())
-				w.note(made)
+				result, err := w.keeper.Create(w.t.Context(), lifecycle.Spec{Name: "client", Role: "r"}, byTest())
+				w.note(result)
 				return err
 			},
 		},
@@ -95,16 +95,16 @@ func scenarios() map[string]scenario {
 		"rotate": {
 			prepare: fresh,
 			do: func(w *world, id string) error {
-				made, err := w.keeper.Rotate(w.t.Context(), id, lifecycle.RotateOverrides{RequestID: "once"}, byTest())
-				w.note(made)
+				result, err := w.keeper.Rotate(w.t.Context(), id, lifecycle.RotateOverrides{RequestID: "once"}, byTest())
+				w.note(result)
 				return err
 			},
 		},
 		"rotate with a delay": {
 			prepare: fresh,
 			do: func(w *world, id string) error {
-				made, err := w.keeper.Rotate(w.t.Context(), id, lifecycle.RotateOverrides{RequestID: "once", ActivationDelay: minute(30)}, byTest())
-				w.note(made)
+				result, err := w.keeper.Rotate(w.t.Context(), id, lifecycle.RotateOverrides{RequestID: "once", ActivationDelay: minute(30)}, byTest())
+				w.note(result)
 				return err
 			},
 		},
@@ -147,8 +147,8 @@ func scenarios() map[string]scenario {
 		"revoke with a successor": {
 			prepare: fresh,
 			do: func(w *world, id string) error {
-				made, _, err := w.keeper.Revoke(w.t.Context(), id, keyring.RevokeOptions{Version: 1, Compromised: true}, true, byTest())
-				w.note(made)
+				result, _, err := w.keeper.Revoke(w.t.Context(), id, keyring.RevokeOptions{Version: 1, Compromised: true}, true, byTest())
+				w.note(result)
 				return err
 			},
 		},
@@ -387,8 +387,8 @@ func recovered(w *world, sc scenario, id string, lost bool, allowed []string) {
 	case errors.Is(err, lifecycle.ErrExists):
 		// The key was made, but its token was not answered, so its client gets one by a
 		// rotation.
-		made := w.rotate(clientID(w, id), lifecycle.RotateOverrides{})
-		if code := w.verify(made.Token); code != record.CodeValid {
+		result := w.rotate(clientID(w, id), lifecycle.RotateOverrides{})
+		if code := w.verify(result.Token); code != record.CodeValid {
 			t.Errorf("after a rotation the token is %s", code)
 		}
 	case errors.Is(err, lifecycle.ErrNoKey) && sc.ends:

@@ -53,7 +53,7 @@ type Import struct {
 // Create makes a key of a role and returns its token, which is empty for an imported one. If an
 // earlier attempt at the same request has made the key, it returns that. The error is
 // ErrNoRole, ErrExists, ErrImported, or a failure of storage.
-func (kp *Keeper) Create(ctx context.Context, spec Spec, cause keyring.Cause) (*Made, error) {
+func (kp *Keeper) Create(ctx context.Context, spec Spec, cause keyring.Cause) (*Result, error) {
 	defer kp.Store.RLockRole(spec.Role)()
 	r, err := kp.Store.Role(ctx, spec.Role)
 	if err != nil {
@@ -67,15 +67,15 @@ func (kp *Keeper) Create(ctx context.Context, spec Spec, cause keyring.Cause) (*
 		if taken, err := kp.Store.KeyByName(ctx, spec.Name); err != nil {
 			return nil, err
 		} else if taken != nil {
-			if made, err := kp.createdBefore(ctx, taken.ID, cause); made != nil || err != nil {
-				return made, err
+			if result, err := kp.createdBefore(ctx, taken.ID, cause); result != nil || err != nil {
+				return result, err
 			}
 			return nil, fmt.Errorf("key %q: %w", spec.Name, ErrExists)
 		}
 	}
 	id := spec.ID
 	if id == "" {
-		var earlier *Made
+		var earlier *Result
 		if id, earlier, err = kp.newID(ctx, spec, cause); earlier != nil || err != nil {
 			return earlier, err
 		}
@@ -114,7 +114,7 @@ func (kp *Keeper) Create(ctx context.Context, spec Spec, cause keyring.Cause) (*
 	if err := kp.commit(ctx, nil, k, r, cause.Now); err != nil {
 		return nil, err
 	}
-	return &Made{Key: k, Role: r, Token: made, Version: k.Latest()}, nil
+	return &Result{Key: k, Role: r, Token: made, Version: k.Latest()}, nil
 }
 
 // Importable returns the error with which Create would refuse an import now: ErrExists,

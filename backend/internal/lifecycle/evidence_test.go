@@ -160,12 +160,12 @@ func evidenceAtRandom(t *testing.T, seed uint64) bool {
 				return id
 			}
 		}
-		made, err := w.keeper.Create(t.Context(), lifecycle.Spec{Name: "client", Role: "r"}, byTest())
+		result, err := w.keeper.Create(t.Context(), lifecycle.Spec{Name: "client", Role: "r"}, byTest())
 		if err != nil {
 			return id
 		}
-		w.note(made)
-		id = made.Key.ID
+		w.note(result)
+		id = result.Key.ID
 		return id
 	}
 	change := func(f func(k *keyring.Key, p keyring.Policy, c keyring.Cause) (*keyring.Key, error)) func() error {
@@ -175,8 +175,8 @@ func evidenceAtRandom(t *testing.T, seed uint64) bool {
 	steps := []func() error{
 		func() error {
 			o := random.IntN(2)
-			made, err := w.keeper.Rotate(t.Context(), id, lifecycle.RotateOverrides{Overlap: new(time.Duration(o) * hour), Force: true}, byTest())
-			w.note(made)
+			result, err := w.keeper.Rotate(t.Context(), id, lifecycle.RotateOverrides{Overlap: new(time.Duration(o) * hour), Force: true}, byTest())
+			w.note(result)
 			return err
 		},
 		change(func(k *keyring.Key, p keyring.Policy, c keyring.Cause) (*keyring.Key, error) {
@@ -186,8 +186,8 @@ func evidenceAtRandom(t *testing.T, seed uint64) bool {
 			return k.Extend(c, p, number(k), 2*hour)
 		}),
 		func() error {
-			made, _, err := w.keeper.Revoke(t.Context(), id, keyring.RevokeOptions{Version: number(w.stored(id)), Compromised: random.IntN(2) == 0}, true, byTest())
-			w.note(made)
+			result, _, err := w.keeper.Revoke(t.Context(), id, keyring.RevokeOptions{Version: number(w.stored(id)), Compromised: random.IntN(2) == 0}, true, byTest())
+			w.note(result)
 			return err
 		},
 		func() error {

@@ -20,39 +20,39 @@ import (
 // used there.
 func (kp *Keeper) Exchange(
 	ctx context.Context, id, from string, doubtful bool, allowed func(k *keyring.Key, r *role.Role, now time.Time) (int, error), cause keyring.Cause,
-) (*Made, error) {
-	made := &Made{}
+) (*Result, error) {
+	result := &Result{}
 	_, after, r, err := kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
 		number, err := allowed(k, r, now)
 		if err != nil {
 			return nil, err
 		}
 		cause.Now = k.Now(now)
-		if made.Version, err = k.InExchangeFor(number, now); err != nil {
+		if result.Version, err = k.InExchangeFor(number, now); err != nil {
 			return nil, err
 		}
 		next := k
-		if made.Version == 0 {
-			next, made, err = kp.nextVersion(ctx, k, r, r.Policy(), keyring.RotateOptions{Overlap: r.OverlapPeriod, ActivationDelay: keyring.UntilUsed}, cause)
+		if result.Version == 0 {
+			next, result, err = kp.nextVersion(ctx, k, r, r.Policy(), keyring.RotateOptions{Overlap: r.OverlapPeriod, ActivationDelay: keyring.UntilUsed}, cause)
 			var refusal *keyring.RuleError
 			if errors.As(err, &refusal) { // its text names the key
 				return nil, &keyring.RuleError{Rule: refusal.Rule, Text: "this API key cannot be replaced now: ask again later"}
 			}
 		} else {
-			v, _ := k.Version(made.Version)
-			made.Token, err = kp.Reveal(k, v)
+			v, _ := k.Version(result.Version)
+			result.Token, err = kp.Reveal(k, v)
 		}
-		if err != nil || made.Token == "" {
+		if err != nil || result.Token == "" {
 			return k, err
 		}
-		if doubtful && made.Version != number {
-			next = next.WithDoubt(made.Version, cause.Now)
+		if doubtful && result.Version != number {
+			next = next.WithDoubt(result.Version, cause.Now)
 		}
-		return next.WithExchange(cause, number, made.Version, from), nil
+		return next.WithExchange(cause, number, result.Version, from), nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	made.Key, made.Role = after, r
-	return made, nil
+	result.Key, result.Role = after, r
+	return result, nil
 }

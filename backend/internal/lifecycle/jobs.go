@@ -32,7 +32,7 @@ func (kp *Keeper) RotateForJob(ctx context.Context, id, job string, cause keyrin
 				"as the role told them before it was changed, and its overlap_period would be over before: rotate then, or give overlap_period",
 				k.Label(), wait.UTC().Format(time.RFC3339))}
 		}
-		next, made, err := kp.nextVersion(ctx, k, r, r.Policy(), o, cause)
+		next, result, err := kp.nextVersion(ctx, k, r, r.Policy(), o, cause)
 		if err != nil {
 			return nil, err
 		}
@@ -43,7 +43,7 @@ func (kp *Keeper) RotateForJob(ctx context.Context, id, job string, cause keyrin
 			}
 			return nil, &keyring.RuleError{Rule: keyring.ErrNobodyCanRead, Text: nobodyCanClaim + why}
 		}
-		done, retired = true, len(made.Retired)
+		done, retired = true, len(result.Retired)
 		return next.Mark(keyring.JobMark{ID: job, Retired: retired}, kp.JobOver), nil
 	})
 	return err == nil && done, retired, err

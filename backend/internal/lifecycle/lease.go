@@ -24,8 +24,8 @@ type TTLFunc func(r *role.Role, created, now time.Time) (time.Duration, error)
 // own lease ends.
 func (kp *Keeper) RotateLeased(
 	ctx context.Context, id string, allowed func(*keyring.Lease) error, overlap *time.Duration, ttl TTLFunc, cause keyring.Cause,
-) (*Made, time.Duration, error) {
-	var made *Made
+) (*Result, time.Duration, error) {
+	var result *Result
 	var life time.Duration
 	_, after, r, err := kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (next *keyring.Key, err error) {
 		if !k.Leased() {
@@ -35,8 +35,8 @@ func (kp *Keeper) RotateLeased(
 			return nil, err
 		}
 		if earlier, repeated := k.FindEarlier(cause.Request, "", now); repeated {
-			next, made, err = kp.madeBefore(k, r, earlier, now)
-			v, _ := next.Version(made.Version)
+			next, result, err = kp.madeBefore(k, r, earlier, now)
+			v, _ := next.Version(result.Version)
 			if life = v.ExpireTime.Sub(k.Now(now)).Truncate(time.Second); life <= 0 && err == nil {
 				return nil, &keyring.RuleError{Rule: keyring.ErrFinal, Text: "the version that this request made has ended: ask again"}
 			}
@@ -52,17 +52,17 @@ func (kp *Keeper) RotateLeased(
 		}
 		o := RotateOverrides{Overlap: overlap, ActivationDelay: new(time.Duration)}.options(r)
 		cause.Now = now
-		if next, made, err = kp.nextVersion(ctx, k, r, r.Policy(), o, cause); err != nil {
+		if next, result, err = kp.nextVersion(ctx, k, r, r.Policy(), o, cause); err != nil {
 			return nil, err
 		}
 		next.Versions[len(next.Versions)-1].ExpireTime = expire
-		return next.Remember(cause, k, keyring.Request{Version: made.Version, Retired: made.Retired, Time: next.Recorded}), nil
+		return next.Remember(cause, k, keyring.Request{Version: result.Version, Retired: result.Retired, Time: next.Recorded}), nil
 	})
 	if err != nil {
 		return nil, 0, err
 	}
-	made.Key, made.Role = after, r
-	return made, life, nil
+	result.Key, result.Role = after, r
+	return result, life, nil
 }
 
 // Renew stores the new end of the lease of a version, which verification enforces, and returns

@@ -63,9 +63,9 @@ type Keeper struct {
 	copyFails atomic.Bool
 }
 
-// Made is the result of a transition: the key as it is then, and the token that was made, empty
+// Result is what a transition returns: the key as it is then, and the token that was made, empty
 // if there is none.
-type Made struct {
+type Result struct {
 	Key     *keyring.Key
 	Role    *role.Role
 	Token   string

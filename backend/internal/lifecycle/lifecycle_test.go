@@ -124,33 +124,33 @@ func (w *world) role(name string, change func(*role.Role)) {
 
 func byTest() keyring.Cause { return keyring.Cause{Actor: "test"} }
 
-func (w *world) create(spec lifecycle.Spec) *lifecycle.Made {
+func (w *world) create(spec lifecycle.Spec) *lifecycle.Result {
 	w.t.Helper()
 	if spec.Role == "" {
 		spec.Role = "r"
 	}
-	made, err := w.keeper.Create(w.t.Context(), spec, byTest())
+	result, err := w.keeper.Create(w.t.Context(), spec, byTest())
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	w.note(made)
-	return made
+	w.note(result)
+	return result
 }
 
-func (w *world) note(made *lifecycle.Made) {
-	if made != nil && made.Token != "" {
-		w.issued = append(w.issued, made.Token)
+func (w *world) note(result *lifecycle.Result) {
+	if result != nil && result.Token != "" {
+		w.issued = append(w.issued, result.Token)
 	}
 }
 
-func (w *world) rotate(id string, wish lifecycle.RotateOverrides) *lifecycle.Made {
+func (w *world) rotate(id string, wish lifecycle.RotateOverrides) *lifecycle.Result {
 	w.t.Helper()
-	made, err := w.keeper.Rotate(w.t.Context(), id, wish, byTest())
+	result, err := w.keeper.Rotate(w.t.Context(), id, wish, byTest())
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	w.note(made)
-	return made
+	w.note(result)
+	return result
 }
 
 func (w *world) update(id string, change lifecycle.Change) {
@@ -425,17 +425,17 @@ func TestBudget(t *testing.T) {
 		t.Errorf("a start took %d operations", got)
 	}
 	w.create(lifecycle.Spec{Name: "warm"})
-	var made *lifecycle.Made
+	var result *lifecycle.Result
 	for _, c := range []struct {
 		what   string
 		writes int
 		do     func()
 	}{
-		{"create", 5, func() { made = w.create(lifecycle.Spec{Name: "new"}) }},
+		{"create", 5, func() { result = w.create(lifecycle.Spec{Name: "new"}) }},
 		{"import", 6, func() { w.create(lifecycle.Spec{Name: "imported", ImportToken: "another-imported-0123456789"}) }},
-		{"rotate", 5, func() { w.rotate(made.Key.ID, lifecycle.RotateOverrides{}) }},
-		{"rotate again", 5, func() { w.rotate(made.Key.ID, lifecycle.RotateOverrides{RequestID: "x"}) }},
-		{"replay", 0, func() { w.rotate(made.Key.ID, lifecycle.RotateOverrides{RequestID: "x"}) }},
+		{"rotate", 5, func() { w.rotate(result.Key.ID, lifecycle.RotateOverrides{}) }},
+		{"rotate again", 5, func() { w.rotate(result.Key.ID, lifecycle.RotateOverrides{RequestID: "x"}) }},
+		{"replay", 0, func() { w.rotate(result.Key.ID, lifecycle.RotateOverrides{RequestID: "x"}) }},
 	} {
 		w.counting.Reset()
 		c.do()
@@ -494,11 +494,11 @@ func TestALeakedImportCannotComeBack(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	const leaked = "imported-0123456789"
-	made := w.create(lifecycle.Spec{Name: "a", ImportToken: leaked})
-	if _, _, err := w.keeper.Revoke(t.Context(), made.Key.ID, keyring.RevokeOptions{Version: 1, Compromised: true, Force: true}, false, byTest()); err != nil {
+	result := w.create(lifecycle.Spec{Name: "a", ImportToken: leaked})
+	if _, _, err := w.keeper.Revoke(t.Context(), result.Key.ID, keyring.RevokeOptions{Version: 1, Compromised: true, Force: true}, false, byTest()); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.keeper.Delete(t.Context(), made.Key.ID, byTest()); err != nil {
+	if err := w.keeper.Delete(t.Context(), result.Key.ID, byTest()); err != nil {
 		t.Fatal(err)
 	}
 	w.crash()

@@ -13,20 +13,20 @@ import (
 // Revoke ends versions of a key at once. If successor is set and the active version ends, the
 // same commit makes another one active: the pending one if its client can get it, or else a new
 // one. The token is returned, unless only a claim hands it over. changed is false if the versions had
-// ended before. Made.Retired has their numbers, also of those that the key has forgotten since.
-func (kp *Keeper) Revoke(ctx context.Context, id string, o keyring.RevokeOptions, successor bool, cause keyring.Cause) (made *Made, changed bool, err error) {
+// ended before. Result.Retired has their numbers, also of those that the key has forgotten since.
+func (kp *Keeper) Revoke(ctx context.Context, id string, o keyring.RevokeOptions, successor bool, cause keyring.Cause) (result *Result, changed bool, err error) {
 	var minted string
 	var unreadable error // it must not keep a leaked version from being ended
 	_, after, r, err := kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (next *keyring.Key, err error) {
 		if earlier, repeated := k.FindEarlier(cause.Request, "", now); repeated {
 			changed = true
-			next, made, unreadable = kp.madeBefore(k, r, earlier, now)
-			if made.Retired == nil { // an older version of the plugin did not store them
-				made.Retired = k.EndedBy(o)
+			next, result, unreadable = kp.madeBefore(k, r, earlier, now)
+			if result.Retired == nil { // an older version of the plugin did not store them
+				result.Retired = k.EndedBy(o)
 			}
 			return next, nil
 		}
-		made = &Made{Retired: k.EndedBy(o)}
+		result = &Result{Retired: k.EndedBy(o)}
 		cause.Now = now
 		if successor {
 			token, material, err := kp.Mint(ctx, r, k)
@@ -49,15 +49,15 @@ func (kp *Keeper) Revoke(ctx context.Context, id string, o keyring.RevokeOptions
 		}
 		changed = true
 		if successor {
-			made.Token, made.Version, unreadable = kp.newActive(k, next, minted)
+			result.Token, result.Version, unreadable = kp.newActive(k, next, minted)
 		}
-		return next.Remember(cause, k, keyring.Request{Version: made.Version, Retired: made.Retired, Time: next.Recorded}), nil
+		return next.Remember(cause, k, keyring.Request{Version: result.Version, Retired: result.Retired, Time: next.Recorded}), nil
 	})
 	if err != nil {
 		return nil, false, err
 	}
-	made.Key, made.Role, made.Unreadable = after, r, unreadable
-	return made, changed, nil
+	result.Key, result.Role, result.Unreadable = after, r, unreadable
+	return result, changed, nil
 }
 
 // newActive returns the token and the number of the version that became active between before

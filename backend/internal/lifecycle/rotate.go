@@ -43,29 +43,29 @@ func (w RotateOverrides) CutsOver() bool { return w.Overlap != nil && *w.Overlap
 // with its token if that can be had. A request is repeated by Vault, under the same id, or by
 // the caller, with the same request_id. If a caller's parameters differ from those of the first
 // request, the error is ErrRequestDiffers.
-func (kp *Keeper) Rotate(ctx context.Context, id string, wish RotateOverrides, cause keyring.Cause) (*Made, error) {
-	var made *Made
+func (kp *Keeper) Rotate(ctx context.Context, id string, wish RotateOverrides, cause keyring.Cause) (*Result, error) {
+	var result *Result
 	_, after, r, err := kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (next *keyring.Key, err error) {
 		if earlier, repeated := k.FindEarlier(cause.Request, wish.RequestID, now); repeated {
 			if earlier.Parameters != "" && earlier.Parameters != wish.parameters(cause.Reason) {
 				return nil, ErrRequestDiffers
 			}
-			next, made, err = kp.madeBefore(k, r, earlier, now)
+			next, result, err = kp.madeBefore(k, r, earlier, now)
 			return next, err
 		}
 		cause.Now = now
-		if next, made, err = kp.nextVersion(ctx, k, r, r.Policy(), wish.options(r), cause); err != nil {
+		if next, result, err = kp.nextVersion(ctx, k, r, r.Policy(), wish.options(r), cause); err != nil {
 			return nil, err
 		}
 		return next.Remember(cause, k, keyring.Request{
-			ID: wish.RequestID, Parameters: wish.parameters(cause.Reason), Version: made.Version, Retired: made.Retired, Time: next.Recorded,
+			ID: wish.RequestID, Parameters: wish.parameters(cause.Reason), Version: result.Version, Retired: result.Retired, Time: next.Recorded,
 		}), nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	made.Key, made.Role = after, r
-	return made, nil
+	result.Key, result.Role = after, r
+	return result, nil
 }
 
 // parameters returns a digest of the parameters, by which a repetition is told from another
@@ -120,10 +120,10 @@ func (w RotateOverrides) unattendedOptions(r *role.Role, now time.Time) (o keyri
 // and its role. It stores nothing.
 func (kp *Keeper) nextVersion(
 	ctx context.Context, k *keyring.Key, r *role.Role, p keyring.Policy, o keyring.RotateOptions, cause keyring.Cause,
-) (next *keyring.Key, made *Made, err error) {
-	made = &Made{}
+) (next *keyring.Key, result *Result, err error) {
+	result = &Result{}
 	var material keyring.Material
-	if made.Token, material, err = kp.Mint(ctx, r, k); err == nil {
+	if result.Token, material, err = kp.Mint(ctx, r, k); err == nil {
 		next, err = k.Rotate(cause, p, material, o)
 	}
 	if err != nil {
@@ -131,9 +131,9 @@ func (kp *Keeper) nextVersion(
 	}
 	// Versions whose time was over before were not ended by the rotation.
 	still := next.Accepted(next.Recorded)
-	made.Retired = slices.DeleteFunc(k.Accepted(next.Recorded), func(number int) bool { return slices.Contains(still, number) })
-	made.Version = next.Latest()
-	return next, made, nil
+	result.Retired = slices.DeleteFunc(k.Accepted(next.Recorded), func(number int) bool { return slices.Contains(still, number) })
+	result.Version = next.Latest()
+	return next, result, nil
 }
 
 // Mint makes the token of the next version of k. It returns the token and what is to be stored
