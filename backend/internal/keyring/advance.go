@@ -21,7 +21,7 @@ const minRecheck = time.Minute
 // A promotion happens when it is committed: its overlap counts from c.Now, however late that
 // is. A retirement is recorded with the deadline at which it took effect.
 func (k *Key) Advance(c Cause, p Policy, drained Drained) *Key {
-	n, c, changed := k.cloneSettled(c) // it retires the versions whose time is over
+	n, c, changed := k.beginTransition(c) // it retires the versions whose time is over
 	_, hasActive := n.Active()
 	if pending, ok := n.Pending(); ok && n.ClosedBy(c.Now, p) == nil && !n.Dormant() && (!hasActive || clock.Reached(pending.PromoteTime(), c.Now)) {
 		n.promote(c, p, pending)
@@ -139,7 +139,7 @@ func (k *Key) Block(c Cause, reason string, retry time.Time) *Key {
 	if k.Blocked == reason && k.RotateAt.Equal(retry) {
 		return k
 	}
-	n, c, _ := k.cloneSettled(c)
+	n, c, _ := k.beginTransition(c)
 	n.RotateAt = retry
 	if n.Blocked != reason {
 		n.Blocked = reason
@@ -168,7 +168,7 @@ func (k *Key) Unblock(before *Key, now time.Time) {
 // before. It records the reason, unless that is empty or was recorded before. It returns k
 // itself if no version is pending any more.
 func (k *Key) PutOff(c Cause, reason string, at time.Time) *Key {
-	n, c, _ := k.cloneSettled(c)
+	n, c, _ := k.beginTransition(c)
 	pending, ok := n.Pending()
 	if !ok {
 		return k // its time was over

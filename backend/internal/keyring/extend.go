@@ -14,7 +14,7 @@ import (
 // earlier, and at most p.MaxOverlap after it was superseded. A retired version inside its
 // rollback window becomes retiring again. version may be 0 if only one version can be extended.
 func (k *Key) Extend(c Cause, p Policy, version int, by time.Duration) (*Key, error) {
-	n, c, _ := k.cloneSettled(c)
+	n, c, _ := k.beginTransition(c)
 	if k.Leased() {
 		return nil, refuse(ErrLeased, "%s lives by its leases and cannot be extended: renew them", k.Label())
 	}
@@ -149,7 +149,7 @@ type Drained map[int]DrainVerdict
 // Retire ends the overlap of a retiring version now. It is refused unless the version has
 // drained, or force is set. version may be 0 if only one version is retiring.
 func (k *Key) Retire(c Cause, p Policy, version int, drained Drained, force bool) (*Key, error) {
-	n, c, _ := k.cloneSettled(c)
+	n, c, _ := k.beginTransition(c)
 	number, err := n.candidate(version, func(v *Version) bool { return v.StateAt(c.Now) == StateRetiring }, "retiring")
 	if err != nil {
 		return nil, err

@@ -138,7 +138,7 @@ func (k *Key) WithLeakedImports(c Cause, l Leak) *Key {
 // Where the active version ends without a successor, the key has none until it is
 // rotated.
 func (k *Key) EndLeaked(c Cause, p Policy, l Leak) (next *Key, leaked []int) {
-	n, c, _ := k.cloneSettled(c)
+	n, c, _ := k.beginTransition(c)
 	leaked = n.Leaked(l, c.Now)
 	active, hasActive := n.Active()
 	losesKey := hasActive && slices.Contains(leaked, active.Number) || !hasActive && (l.Successor != nil || l.EndPending)

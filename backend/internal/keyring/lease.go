@@ -54,7 +54,7 @@ func (k *Key) Renew(c Cause, version int, expire time.Time) (*Key, error) {
 	if !k.Leased() {
 		return nil, refuse(ErrWrongState, "%s is not leased and has nothing to renew", k.Label())
 	}
-	n, c, _ := k.cloneSettled(c)
+	n, c, _ := k.beginTransition(c)
 	i := n.index(version)
 	if i < 0 {
 		return nil, refuse(ErrNoSuchVersion, "%s has no version %d", k.Label(), version)

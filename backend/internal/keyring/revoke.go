@@ -35,7 +35,7 @@ type RevokeOptions struct {
 // An emergency never fails because too many versions are accepted: the successor takes the
 // place of the version that ends.
 func (k *Key) Revoke(c Cause, p Policy, o RevokeOptions) (*Key, error) {
-	n, c, _ := k.cloneSettled(c)
+	n, c, _ := k.beginTransition(c)
 	state := StateRevoked
 	if o.Compromised {
 		state = StateCompromised
@@ -129,7 +129,7 @@ func (k *Key) EndLease(c Cause, version int) *Key {
 	if i < 0 || k.Versions[i].State.Final() {
 		return k
 	}
-	n, c, _ := k.cloneSettled(c)
+	n, c, _ := k.beginTransition(c)
 	c.Reason = "lease ended"
 	n.endFinally(c, n.at(version), StateRevoked)
 	return n
@@ -139,7 +139,7 @@ func (k *Key) EndLease(c Cause, version int) *Key {
 // versions, which stay refused as such for ever, and cleanup, which lists what is still to be
 // removed.
 func (k *Key) EndAll(c Cause, cleanup Cleanup) *Key {
-	n, c, _ := k.cloneSettled(c)
+	n, c, _ := k.beginTransition(c)
 	n.Record(c, EventKeyDeleted, 0, "")
 	tomb := &Key{Schema: Schema, ID: n.ID, Name: n.Name, Role: n.Role, CreatedTime: n.CreatedTime, Recorded: n.Recorded,
 		NextTick: n.NextTick, Deleted: c.Now, CustomMetadata: n.CustomMetadata, Cleanup: &cleanup, History: n.History[len(n.History)-1:],

@@ -31,7 +31,7 @@ type RollbackOptions struct {
 // its rollback window (ErrNotRestorable), or that nobody could read any more
 // (ErrPlaintextGone, unless forced).
 func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
-	n, c, _ := k.cloneSettled(c)
+	n, c, _ := k.beginTransition(c)
 	if k.Leased() {
 		return nil, refuse(ErrLeased, "%s cannot be rolled back: revoke its lease and read a new key", k.Label())
 	}

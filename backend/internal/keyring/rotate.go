@@ -78,7 +78,7 @@ func Create(k Key, c Cause, p Policy, m Material, secondary ...Material) *Key {
 // p.MaxOverlap (ErrOverlapTooLong), if more than p.MaxAccepted versions would be accepted
 // (ErrWindowFull), and once all leases of a leased key have ended (ErrFinal).
 func (k *Key) Rotate(c Cause, p Policy, m Material, o RotateOptions) (*Key, error) {
-	n, c, _ := k.cloneSettled(c)
+	n, c, _ := k.beginTransition(c)
 	if err := k.refuseDisabledOrExpired(c.Now, p, notRotated); err != nil {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func promotion(now time.Time, delay, overlap time.Duration, active Version) time
 // Promote makes the pending version active now. The overlap of the former one counts from now.
 // version is the number of the pending version, or 0.
 func (k *Key) Promote(c Cause, p Policy, version int) (*Key, error) {
-	n, c, _ := k.cloneSettled(c)
+	n, c, _ := k.beginTransition(c)
 	if k.Leased() {
 		return nil, refuse(ErrLeased, "%s is leased: its versions are active from the start and there is nothing to promote", k.Label())
 	}

@@ -66,8 +66,8 @@ func (k *Key) CatchUp(c Cause, p Policy, export *Key, giveBack bool) (*Key, Caug
 	}
 	c.Reason = ReasonRestored
 	m := &merge{p: p, saved: export.Recorded, numbers: map[int]int{}}
-	m.k, m.c, _ = k.cloneSettled(c)
-	m.export, _, _ = export.renewedAs(k).cloneSettled(c)
+	m.k, m.c, _ = k.beginTransition(c)
+	m.export, _, _ = export.renewedAs(k).beginTransition(c)
 	deleted := !export.Deleted.IsZero()
 	m.giveBack = giveBack && !deleted && !m.endedSince() && (!k.Leased() || len(k.Versions) == 0)
 	m.versions(deleted)

@@ -5,7 +5,7 @@ package keyring
 import "time"
 
 // A transition says who wants it, and when, in a Cause, and gets what the role allows in a
-// Policy. It starts with cloneSettled, and ends with prune if versions may have ended in it.
+// Policy. It starts with beginTransition, and ends with prune if versions may have ended in it.
 
 // ActorPeriodic is the Actor of transitions that happen by themselves, because they are due.
 const ActorPeriodic = "periodic"
@@ -40,14 +40,14 @@ type Policy struct {
 	MaxVersions int
 }
 
-// cloneSettled starts a transition. It returns a copy of k to change, and c with the time of the
+// beginTransition starts a transition. It returns a copy of k to change, and c with the time of the
 // transition, which is never before k.Recorded.
 //
 // In the copy everything is recorded that has ended by time alone: versions past their end are
 // retired, so that none of them is given another overlap, and plaintext is dropped that could
 // only serve a restoration for which it is too late. This changes no verdict on a token.
 // changed reports whether any of it was new.
-func (k *Key) cloneSettled(c Cause) (n *Key, at Cause, changed bool) {
+func (k *Key) beginTransition(c Cause) (n *Key, at Cause, changed bool) {
 	n = k.Clone()
 	c.Now = k.Now(c.Now)
 	n.Recorded = c.Now
