@@ -38,7 +38,7 @@ func (b *Backend) pathRoleRotate() []*framework.Path {
 	return []*framework.Path{{
 		Pattern:      roleRotatePattern,
 		DisplayAttrs: display("role-rotation"),
-		Fields: join(roleFields(), wishFields(), reasonFields(), fields{
+		Fields: join(roleFields(), overrideFields(), reasonFields(), fields{
 			fieldKeys:   listField("Names of up to 1000 keys of this role. By default all named keys of the role."),
 			fieldAction: textField("pause, resume or stop the job under way, instead of starting one. Only with reason."),
 		}),
@@ -81,7 +81,7 @@ func (b *Backend) rotateRole(ctx context.Context, c *call) (*logical.Response, e
 	if err != nil {
 		return nil, err
 	}
-	wish, err := c.wish(ctx, name)
+	overrides, err := c.overrides(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -90,12 +90,12 @@ func (b *Backend) rotateRole(ctx context.Context, c *call) (*logical.Response, e
 		return nil, err
 	}
 	again := ""
-	if keys == nil && !wish.CutsOver() {
+	if keys == nil && !overrides.CutsOver() {
 		if again, err = c.changingKeys(ctx, name); err != nil {
 			return nil, err
 		}
 	}
-	job, err := c.bulk.StartRotation(ctx, name, keys, wish, cause)
+	job, err := c.bulk.StartRotation(ctx, name, keys, overrides, cause)
 	if err != nil {
 		return nil, err
 	}
@@ -103,8 +103,8 @@ func (b *Backend) rotateRole(ctx context.Context, c *call) (*logical.Response, e
 		c.warn("all keys of the role are rotated, also " + again + " that were replaced lately: their clients have to change once more. " +
 			"Next time, write the names of the keys to rotate to keys. rollback takes back the rotation of a key")
 	}
-	if now := c.store.Now(); wish.Overlap != nil && *wish.Overlap < r.RefreshTold(now) {
-		c.warn(soonRefused("the former versions are", *wish.Overlap, r.RefreshTold(now)))
+	if now := c.store.Now(); overrides.Overlap != nil && *overrides.Overlap < r.RefreshTold(now) {
+		c.warn(soonRefused("the former versions are", *overrides.Overlap, r.RefreshTold(now)))
 	}
 	c.wakeJobs()
 	return jobAnswer(job), nil
@@ -120,7 +120,7 @@ func (c *call) controlRotation(ctx context.Context, name string) (*logical.Respo
 	if !known {
 		return nil, badInput("action must be pause, resume or stop")
 	}
-	for _, field := range append(sortedNames(wishFields()), fieldKeys) {
+	for _, field := range append(sortedNames(overrideFields()), fieldKeys) {
 		if c.has(field) {
 			return nil, badInput("%s is for a new rotation, and cannot be given with action: stop the rotation, and start another one", field)
 		}

@@ -27,7 +27,7 @@ func (b *Backend) pathRotate() []*framework.Path {
 	return []*framework.Path{{
 		Pattern:      rotatePattern,
 		DisplayAttrs: display("key"),
-		Fields: join(nameFields(), wishFields(), reasonFields(), fields{
+		Fields: join(nameFields(), overrideFields(), reasonFields(), fields{
 			fieldRequestID: textField("Makes the request idempotent: a second one with the same id within 24 hours does not rotate the key again. A key keeps its last 16 ids. " +
 				"Only the same entity, or the same token if it has none, gets the API key again. 1 to 128 of A-Z a-z 0-9 _ . : -."),
 		}),
@@ -53,33 +53,33 @@ func (b *Backend) rotateKey(ctx context.Context, c *call) (*logical.Response, er
 	if err != nil {
 		return nil, err
 	}
-	wish, err := c.wish(ctx, k.Role)
+	overrides, err := c.overrides(ctx, k.Role)
 	if err != nil {
 		return nil, err
 	}
-	if wish.RequestID = c.text(fieldRequestID); wish.RequestID != "" && !requestIDShape.MatchString(wish.RequestID) {
+	if overrides.RequestID = c.text(fieldRequestID); overrides.RequestID != "" && !requestIDShape.MatchString(overrides.RequestID) {
 		return nil, badInput("request_id must be 1 to 128 of A-Z a-z 0-9 _ . : -")
 	}
-	result, err := c.keeper.Rotate(ctx, k.ID, wish, cause)
+	result, err := c.keeper.Rotate(ctx, k.ID, overrides, cause)
 	if err != nil {
 		return nil, err
 	}
 	c.warnShortOverlap(result)
 	c.warnOfOffer(k, result.Key)
-	if !wish.CutsOver() {
+	if !overrides.CutsOver() {
 		c.warnOfRecentRotation(k, result.Key)
 	}
 	if v, ok := result.Key.Version(result.Version); ok && v.State == keyring.StatePending {
 		delay := result.Role.ActivationDelay
-		if wish.ActivationDelay != nil {
-			delay = *wish.ActivationDelay
+		if overrides.ActivationDelay != nil {
+			delay = *overrides.ActivationDelay
 		}
 		if v.PromoteAt.Before(v.CreatedTime.Add(delay)) {
 			c.warn(fmt.Sprintf("version %d becomes active at %s, before its activation_delay is over, because the active version reaches its version_ttl",
 				result.Version, stamp(v.PromoteAt)))
 		}
 	}
-	if result.Key.SentByAnother(cause, wish.RequestID) {
+	if result.Key.SentByAnother(cause, overrides.RequestID) {
 		result.Token = ""
 		c.warn("another caller has sent this request_id, so the key was not rotated again, and its API key is not shown: " +
 			"to get a new one, choose another request_id")

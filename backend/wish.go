@@ -14,8 +14,8 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
-// wishFields are the fields with which a request changes how a rotation is done.
-func wishFields() fields {
+// overrideFields are the fields with which a request changes how a rotation is done.
+func overrideFields() fields {
 	return fields{
 		fieldOverlapPeriod: durationField("How long the previous version is still accepted. By default overlap_period of the role. 0 ends all " +
 			"other versions at once, and ignores the role's activation_delay."),
@@ -27,28 +27,28 @@ func wishFields() fields {
 	}
 }
 
-// wish returns how the request wants keys of a role to be rotated.
-func (c *call) wish(ctx context.Context, roleName string) (lifecycle.RotateOverrides, error) {
-	wish := lifecycle.RotateOverrides{
+// overrides returns how the request wants keys of a role to be rotated.
+func (c *call) overrides(ctx context.Context, roleName string) (lifecycle.RotateOverrides, error) {
+	overrides := lifecycle.RotateOverrides{
 		Overlap:         c.optionalDuration(fieldOverlapPeriod),
 		ActivationDelay: c.optionalDuration(fieldActivationDelay),
 		Force:           c.flag(fieldForce),
 	}
 	if !c.has(fieldOverlapScopes) {
-		return wish, nil
+		return overrides, nil
 	}
-	wish.OverlapScopes = c.list(fieldOverlapScopes)
-	if err := role.CheckGrants(fieldOverlapScopes, wish.OverlapScopes); err != nil {
-		return wish, badInput("%s", err)
+	overrides.OverlapScopes = c.list(fieldOverlapScopes)
+	if err := role.CheckGrants(fieldOverlapScopes, overrides.OverlapScopes); err != nil {
+		return overrides, badInput("%s", err)
 	}
 	r, err := c.store.Role(ctx, roleName)
 	if err != nil {
-		return wish, err
+		return overrides, err
 	}
-	if r != nil && !record.CoversAll(r.Scopes, wish.OverlapScopes) { // if the role is missing, the rotation fails later
-		return wish, badInput("overlap_scopes must be covered by the scopes of role %q", r.Name)
+	if r != nil && !record.CoversAll(r.Scopes, overrides.OverlapScopes) { // if the role is missing, the rotation fails later
+		return overrides, badInput("overlap_scopes must be covered by the scopes of role %q", r.Name)
 	}
-	return wish, nil
+	return overrides, nil
 }
 
 // fieldRetired has the versions that a rotation has ended at once.

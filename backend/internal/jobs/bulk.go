@@ -49,7 +49,7 @@ func workID(kind, role string) string { return kind + "-" + role }
 // ErrJobRunning while an earlier rotation of the role is under way. If Vault repeats a request
 // because the plugin's process died, the answer is the job that the first attempt has begun,
 // finished or not.
-func (b *Bulk) StartRotation(ctx context.Context, role string, keys []string, wish lifecycle.RotateOverrides, cause keyring.Cause) (*Job, error) {
+func (b *Bulk) StartRotation(ctx context.Context, role string, keys []string, overrides lifecycle.RotateOverrides, cause keyring.Cause) (*Job, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if err := b.open(ctx); err != nil {
@@ -73,7 +73,7 @@ func (b *Bulk) StartRotation(ctx context.Context, role string, keys []string, wi
 	if err != nil {
 		return nil, err
 	}
-	job.Wish, job.Actor, job.EntityID, job.Accessor, job.Reason = &wish, cause.Actor, cause.EntityID, cause.Accessor, cause.Reason
+	job.Overrides, job.Actor, job.EntityID, job.Accessor, job.Reason = &overrides, cause.Actor, cause.EntityID, cause.Accessor, cause.Reason
 	job.Request, job.Keys = cause.Request, keys
 	return job.copy(), b.put(ctx, id, job)
 }
@@ -319,7 +319,7 @@ func (b *Bulk) doKeys(ctx context.Context, job *Job, ids []string) error {
 func (b *Bulk) doKey(ctx context.Context, job *Job, id string) (changed bool, retired int, label string, err error) {
 	label = id
 	defer panics.Recover(&err)
-	if urgent := job.Wish != nil && job.Wish.CutsOver(); !urgent && !b.store.Wall.Trusted() {
+	if urgent := job.Overrides != nil && job.Overrides.CutsOver(); !urgent && !b.store.Wall.Trusted() {
 		return false, 0, label, ErrClockLeapt
 	}
 	if job.Kind == kindReschedule {
@@ -332,16 +332,16 @@ func (b *Bulk) doKey(ctx context.Context, job *Job, id string) (changed bool, re
 	if k == nil || !k.Deleted.IsZero() || k.Leased() || k.Disabled || k.Role != job.Role {
 		return false, 0, label, nil
 	}
-	if _, marked := k.MarkOf(job.ID); !marked && job.WasPaused && !job.Wish.CutsOver() && replacedSince(k, job.Started) {
+	if _, marked := k.MarkOf(job.ID); !marked && job.WasPaused && !job.Overrides.CutsOver() && replacedSince(k, job.Started) {
 		return false, 0, label, nil
 	}
 	label = k.Name
 	if k.Dormant() {
-		return false, 0, label, checkSkip(k, job.Wish, b.store.Now())
+		return false, 0, label, checkSkip(k, job.Overrides, b.store.Now())
 	}
 	reason := strings.TrimSpace("bulk rotation " + job.ID + " " + job.Reason)
 	cause := keyring.Cause{Actor: job.Actor, EntityID: job.EntityID, Accessor: job.Accessor, Reason: reason}
-	changed, retired, err = b.keeper.RotateForJob(ctx, id, job.ID, cause, *job.Wish)
+	changed, retired, err = b.keeper.RotateForJob(ctx, id, job.ID, cause, *job.Overrides)
 	if errors.Is(err, lifecycle.ErrNoKey) {
 		return false, 0, label, nil
 	}
@@ -358,8 +358,8 @@ func replacedSince(k *keyring.Key, t time.Time) bool {
 // checkSkip returns an error if k, which has no active version, must not be skipped: the caller
 // of the rotation wanted no old version of the role to be accepted any more, and k still has
 // one.
-func checkSkip(k *keyring.Key, wish *lifecycle.RotateOverrides, now time.Time) error {
-	if accepted := k.Accepted(now); wish.CutsOver() && len(accepted) > 0 {
+func checkSkip(k *keyring.Key, overrides *lifecycle.RotateOverrides, now time.Time) error {
+	if accepted := k.Accepted(now); overrides.CutsOver() && len(accepted) > 0 {
 		return &keyring.RuleError{Rule: keyring.ErrWrongState, Text: fmt.Sprintf(
 			"%s has no active version and is not rotated with its role, but version %d is still accepted: revoke it, or rotate the key", k.Label(), accepted[0])}
 	}

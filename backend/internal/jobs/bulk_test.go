@@ -65,20 +65,20 @@ func TestAJobHasAnIDOfItsOwn(t *testing.T) {
 // unless it ends all old versions.
 func TestAJobWaitsForTheClock(t *testing.T) {
 	t.Parallel()
-	for _, wish := range []lifecycle.RotateOverrides{{}, {Overlap: new(time.Duration)}} {
+	for _, overrides := range []lifecycle.RotateOverrides{{}, {Overlap: new(time.Duration)}} {
 		f := newFixture(t)
 		f.role(nil)
 		f.keys(5)
-		if _, err := f.bulk.StartRotation(t.Context(), "r", nil, wish, keyring.Cause{}); err != nil {
+		if _, err := f.bulk.StartRotation(t.Context(), "r", nil, overrides, keyring.Cause{}); err != nil {
 			t.Fatal(err)
 		}
 		f.clock.Leap(48 * time.Hour)
 		err, want := f.bulk.Run(t.Context()), 0
-		if wish.CutsOver() {
+		if overrides.CutsOver() {
 			want = 5
 		}
 		if n := f.rotated(5); n != want || errors.Is(err, ErrClockLeapt) != (want == 0) {
-			t.Errorf("with the overlap %v %d keys were rotated, want %d: %v", wish.Overlap, n, want, err)
+			t.Errorf("with the overlap %v %d keys were rotated, want %d: %v", overrides.Overlap, n, want, err)
 		}
 		f.clock.Leap(-48 * time.Hour)
 		f.run()

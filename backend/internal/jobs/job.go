@@ -65,8 +65,8 @@ type Job struct {
 	Accessor string `json:"accessor,omitempty"`
 	Reason   string `json:"reason,omitempty"`
 	// Request is Vault's id of the request that began the job.
-	Request string                     `json:"request,omitempty"`
-	Wish    *lifecycle.RotateOverrides `json:"wish,omitempty"`
+	Request   string                     `json:"request,omitempty"`
+	Overrides *lifecycle.RotateOverrides `json:"wish,omitempty"`
 
 	// Done keys were changed, which has ended Retired versions at once; Skipped
 	// keys needed no change.
@@ -107,7 +107,7 @@ func (j *Job) UnmarshalJSON(data []byte) error {
 	switch {
 	case j.Kind != kindRotate && j.Kind != kindReschedule:
 		return errors.New("a job of a kind that this plugin does not know: run the newer plugin that wrote it")
-	case j.Kind == kindRotate && j.Wish == nil, j.NextShard < 0 || j.NextShard > store.Shards:
+	case j.Kind == kindRotate && j.Overrides == nil, j.NextShard < 0 || j.NextShard > store.Shards:
 		return errors.New("the job does not say what is left to do")
 	}
 	return nil

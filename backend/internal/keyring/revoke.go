@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// RevokeOptions are the wishes of one revocation.
+// RevokeOptions are the options of one revocation.
 type RevokeOptions struct {
 	// Version is the number of the version to end. All ends every version instead.
 	Version int

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// RollbackOptions are the wishes of one rollback.
+// RollbackOptions are the options of one rollback.
 type RollbackOptions struct {
 	// Version is the one to make active; 0 means the one before the active.
 	Version int

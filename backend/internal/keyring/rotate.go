@@ -12,7 +12,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
-// RotateOptions are the wishes of one rotation, with the role's defaults
+// RotateOptions are the options of one rotation, with the role's defaults
 // filled in.
 type RotateOptions struct {
 	// Overlap is how long the former version stays accepted, unless its own age ends it before.

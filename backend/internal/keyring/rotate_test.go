@@ -126,9 +126,9 @@ func TestAnOverlapIsWithinTheMaximum(t *testing.T) {
 func TestOneVersionIsPendingAtMost(t *testing.T) {
 	t.Parallel()
 	f := named(t, policy())
-	wish := keyring.RotateOptions{Overlap: time.Hour, ActivationDelay: time.Hour, Force: true}
-	f.must(f.rotate(0, wish))
-	if text := f.refused(keyring.ErrPendingExists, f.rotate(0, wish)); !strings.Contains(text, "promote") {
+	opts := keyring.RotateOptions{Overlap: time.Hour, ActivationDelay: time.Hour, Force: true}
+	f.must(f.rotate(0, opts))
+	if text := f.refused(keyring.ErrPendingExists, f.rotate(0, opts)); !strings.Contains(text, "promote") {
 		t.Errorf("%q does not name promote", text)
 	}
 	f.refused(keyring.ErrPendingExists, f.rotate(0, keyring.RotateOptions{ActivationDelay: time.Hour, EndOlder: true}))
@@ -136,7 +136,7 @@ func TestOneVersionIsPendingAtMost(t *testing.T) {
 	f.refused(keyring.ErrWrongState, f.promote(0, 1))
 	f.must(f.revoke(0, keyring.RevokeOptions{Version: 2}))
 	f.wantState(1, active)
-	f.must(f.rotate(0, wish))
+	f.must(f.rotate(0, opts))
 	f.wantState(3, pending)
 	// A negative delay counts as none.
 	f.must(f.promote(0, 3))

@@ -10,7 +10,7 @@ import "time"
 // ActorPeriodic is the Actor of transitions that happen by themselves, because they are due.
 const ActorPeriodic = "periodic"
 
-// Cause says when a transition happens, at whose wish, and why.
+// Cause says when a transition happens, at whose request, and why.
 type Cause struct {
 	Now time.Time
 	// Actor is the display name of the caller. Several callers may share one.

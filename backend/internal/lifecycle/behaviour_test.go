@@ -227,10 +227,10 @@ func TestRequestIDs(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	id := w.create(lifecycle.Spec{Name: "a"}).Key.ID
-	wish := lifecycle.RotateOverrides{RequestID: "r1", Overlap: new(time.Hour)}
-	result := w.rotate(id, wish)
+	overrides := lifecycle.RotateOverrides{RequestID: "r1", Overlap: new(time.Hour)}
+	result := w.rotate(id, overrides)
 	for range 2 {
-		again := w.rotate(id, wish)
+		again := w.rotate(id, overrides)
 		if again.Version != 2 || again.Token != result.Token || again.Key.Latest() != 2 {
 			t.Errorf("the replay made version %d", again.Version)
 		}
@@ -260,13 +260,13 @@ func TestRequestIDs(t *testing.T) {
 	if _, _, err := w.keeper.Revoke(t.Context(), id, keyring.RevokeOptions{Version: 2}, true, byTest()); err != nil {
 		t.Fatal(err)
 	}
-	if again := w.rotate(id, wish); again.Version != 2 || again.Token != "" {
+	if again := w.rotate(id, overrides); again.Version != 2 || again.Token != "" {
 		t.Errorf("after a revocation the replay named version %d, with a token: %v", again.Version, again.Token != "")
 	}
 	// A day later, the request is no longer known.
 	w.run(24*time.Hour, nil)
 	before := w.key(id).Latest()
-	if again := w.rotate(id, wish); again.Version != before+1 {
+	if again := w.rotate(id, overrides); again.Version != before+1 {
 		t.Errorf("a day later the replay named version %d, want %d", again.Version, before+1)
 	}
 }

@@ -236,12 +236,12 @@ func TestNoHandoverIsPlaintext(t *testing.T) {
 	t.Parallel()
 	w, o, id := unread(t, nil)
 	o.fails = errors.New("outbox is down")
-	wish := lifecycle.RotateOverrides{RequestID: "once"}
-	w.rotate(id, wish)
+	overrides := lifecycle.RotateOverrides{RequestID: "once"}
+	w.rotate(id, overrides)
 	if v, _ := w.key(id).Version(2); len(v.Handover) == 0 || len(v.Sealed) != 0 {
 		t.Fatal("version 2 is not to be handed over")
 	}
-	if again := w.rotate(id, wish); again.Token != "" || again.Version != 2 {
+	if again := w.rotate(id, overrides); again.Token != "" || again.Version != 2 {
 		t.Error("a replay shows the key")
 	}
 	_, _, _, err := w.keeper.Update(t.Context(), id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {

@@ -51,11 +51,11 @@ func tickAt(d time.Duration) func(w *world, id string) error {
 
 func fresh(w *world) string { return w.create(lifecycle.Spec{Name: "client"}).Key.ID }
 
-func rotated(wish lifecycle.RotateOverrides) func(w *world) string {
+func rotated(overrides lifecycle.RotateOverrides) func(w *world) string {
 	return func(w *world) string {
 		id := fresh(w)
 		w.clock.Advance(10 * time.Minute)
-		w.rotate(id, wish)
+		w.rotate(id, overrides)
 		w.clock.Advance(10 * time.Minute)
 		return id
 	}

@@ -19,14 +19,14 @@ import (
 // reports whether the job has rotated the key, now or before, and how many versions that ended
 // at once. It leaves out keys that are leased, disabled or expired. The error is a RuleError if
 // this key cannot be rotated now.
-func (kp *Keeper) RotateForJob(ctx context.Context, id, job string, cause keyring.Cause, wish RotateOverrides) (done bool, retired int, err error) {
+func (kp *Keeper) RotateForJob(ctx context.Context, id, job string, cause keyring.Cause, overrides RotateOverrides) (done bool, retired int, err error) {
 	_, _, _, err = kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
 		if m, marked := k.MarkOf(job); marked || k.Leased() || k.ClosedBy(now, r.Policy()) != nil {
 			done, retired = marked, m.Retired
 			return k, nil
 		}
 		cause.Now = now
-		o, wait := wish.unattendedOptions(r, k.Now(now))
+		o, wait := overrides.unattendedOptions(r, k.Now(now))
 		if !wait.IsZero() {
 			return nil, &keyring.RuleError{Rule: keyring.ErrOverlapTooLong, Text: fmt.Sprintf("clients of %s may sleep until %s, "+
 				"as the role told them before it was changed, and its overlap_period would be over before: rotate then, or give overlap_period",

@@ -143,9 +143,9 @@ func (w *world) note(result *lifecycle.Result) {
 	}
 }
 
-func (w *world) rotate(id string, wish lifecycle.RotateOverrides) *lifecycle.Result {
+func (w *world) rotate(id string, overrides lifecycle.RotateOverrides) *lifecycle.Result {
 	w.t.Helper()
-	result, err := w.keeper.Rotate(w.t.Context(), id, wish, byTest())
+	result, err := w.keeper.Rotate(w.t.Context(), id, overrides, byTest())
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -43,22 +43,22 @@ func (w RotateOverrides) CutsOver() bool { return w.Overlap != nil && *w.Overlap
 // with its token if that can be had. A request is repeated by Vault, under the same id, or by
 // the caller, with the same request_id. If a caller's parameters differ from those of the first
 // request, the error is ErrRequestDiffers.
-func (kp *Keeper) Rotate(ctx context.Context, id string, wish RotateOverrides, cause keyring.Cause) (*Result, error) {
+func (kp *Keeper) Rotate(ctx context.Context, id string, overrides RotateOverrides, cause keyring.Cause) (*Result, error) {
 	var result *Result
 	_, after, r, err := kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (next *keyring.Key, err error) {
-		if earlier, repeated := k.FindEarlier(cause.Request, wish.RequestID, now); repeated {
-			if earlier.Parameters != "" && earlier.Parameters != wish.parameters(cause.Reason) {
+		if earlier, repeated := k.FindEarlier(cause.Request, overrides.RequestID, now); repeated {
+			if earlier.Parameters != "" && earlier.Parameters != overrides.parameters(cause.Reason) {
 				return nil, ErrRequestDiffers
 			}
 			next, result, err = kp.madeBefore(k, r, earlier, now)
 			return next, err
 		}
 		cause.Now = now
-		if next, result, err = kp.nextVersion(ctx, k, r, r.Policy(), wish.options(r), cause); err != nil {
+		if next, result, err = kp.nextVersion(ctx, k, r, r.Policy(), overrides.options(r), cause); err != nil {
 			return nil, err
 		}
 		return next.Remember(cause, k, keyring.Request{
-			ID: wish.RequestID, Parameters: wish.parameters(cause.Reason), Version: result.Version, Retired: result.Retired, Time: next.Recorded,
+			ID: overrides.RequestID, Parameters: overrides.parameters(cause.Reason), Version: result.Version, Retired: result.Retired, Time: next.Recorded,
 		}), nil
 	})
 	if err != nil {
