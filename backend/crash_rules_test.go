@@ -172,7 +172,7 @@ func (w *cutWorld) atTheEnd() {
 		if k.Deleted.IsZero() && k.Name != "" {
 			living[k.Name] = true
 		}
-		if len(k.Owed) > 0 || k.Cleanup != nil {
+		if len(k.Unqueued) > 0 || k.Cleanup != nil {
 			t.Errorf("%s still owes events or a clean-up", k.Label())
 		}
 		r, err := w.engineNow().keeper.RoleOf(t.Context(), k)

@@ -152,7 +152,7 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 		Observers: []lifecycle.Observer{
 			{Amend: watch.Amend, Due: rollover.Due}, {Before: ended.NoteEnded}, {After: incidents.Committed}, {After: b.metrics.Committed}, {After: box.Committed},
 		},
-		Owing: worker.NewQueue[string](workers.events, lifecycle.MaxOwing), Outbox: box,
+		Unqueued: worker.NewQueue[string](workers.events, lifecycle.MaxUnqueuedKeys), Outbox: box,
 		JobOver: func(mark string) bool {
 			if incident.IDOf(mark) != "" {
 				return incidents.Over(mark)

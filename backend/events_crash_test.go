@@ -142,8 +142,8 @@ func crashWhileTelling(t *testing.T, fault storetest.Fault, tc toldOperation) {
 	var want []string
 	if k != nil {
 		last = k.EventSeq
-		if len(k.Owed) > 0 {
-			t.Errorf("%v: %d events are still owed", fault, len(k.Owed))
+		if len(k.Unqueued) > 0 {
+			t.Errorf("%v: %d events are still owed", fault, len(k.Unqueued))
 		}
 	}
 	positions := memory.Paths("outbox/ops/")

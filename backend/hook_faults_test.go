@@ -64,8 +64,8 @@ func TestAFailingHookHoldsNoKeyUp(t *testing.T) {
 			m.flush()
 			m.pass(2 * time.Hour)
 			k, err := m.engineNow().store.Key(t.Context(), id)
-			if err != nil || len(k.Owed) != 0 {
-				t.Fatalf("%d events are owed, %v", len(k.Owed), err)
+			if err != nil || len(k.Unqueued) != 0 {
+				t.Fatalf("%d events are owed, %v", len(k.Unqueued), err)
 			}
 			var want []string
 			for seq := range k.EventSeq {

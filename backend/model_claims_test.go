@@ -35,7 +35,7 @@ func (x *modelMachine) tell(failed bool) {
 			k.id = x.m.idOf(name, k.leased)
 		}
 		if failed {
-			if err := x.m.engineNow().keeper.CopyOwed(x.Context(), k.id); err != nil {
+			if err := x.m.engineNow().keeper.CopyUnqueued(x.Context(), k.id); err != nil {
 				x.Fatalf("what is owed of %s cannot be told: %v", name, err)
 			}
 		}

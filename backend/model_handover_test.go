@@ -57,7 +57,7 @@ type refClaim struct {
 // claimed is no longer in the key. Leased keys are not reported: only their holder gets
 // them.
 func (m *reference) tell(k *refKey) {
-	for _, number := range k.owed {
+	for _, number := range k.unqueued {
 		v, one := k.version(number), refClaim{id: k.id, version: number, life: wholeDay}
 		one.passed = v == nil || v.state != "active"
 		if !m.hook.wants(k.role) || k.leased || !one.passed && !v.readable && !v.handover {
@@ -72,7 +72,7 @@ func (m *reference) tell(k *refKey) {
 		}
 		m.claims = append(m.claims, one)
 	}
-	k.owed = nil
+	k.unqueued = nil
 	for _, v := range k.versions {
 		v.handover = v.handover && v.state == "pending"
 	}

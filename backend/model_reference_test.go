@@ -151,8 +151,8 @@ type refKey struct {
 	// still rotate by the old schedule, until the job that the change started has looked at
 	// it.
 	waits bool
-	// owed are the versions whose activation was not reported to the webhook yet.
-	owed []int
+	// unqueued are the versions whose activation was not reported to the webhook yet.
+	unqueued []int
 	// refusals are refused uses by code.
 	refusals map[string]int
 }
@@ -207,7 +207,7 @@ func (k *refKey) clone() *refKey {
 		one := *v
 		c.versions = append(c.versions, &one)
 	}
-	c.requests, c.owed, c.refusals = maps.Clone(k.requests), slices.Clone(k.owed), maps.Clone(k.refusals)
+	c.requests, c.unqueued, c.refusals = maps.Clone(k.requests), slices.Clone(k.unqueued), maps.Clone(k.refusals)
 	return &c
 }
 

@@ -28,7 +28,7 @@ func (k *refKey) activate(now time.Time, r refRole, v *refVersion) {
 		read: v.read, usedSince: v.usedSince, told: v.told, adopted: v.adopted, mayTold: v.mayTold, mayAdopted: v.mayAdopted,
 	}
 	k.dormant = false
-	k.owed = append(k.owed, v.number)
+	k.unqueued = append(k.unqueued, v.number)
 }
 
 // supersede begins the overlap of the active version, if there is one, of an offered one, and of imported

@@ -18,19 +18,19 @@ const (
 	EventCompleted = "incident.completed"
 )
 
-// sendOwed sends the events in i.Owed, and removes from there each that was sent. After a
+// sendUnqueued sends the events in i.Unqueued, and removes from there each that was sent. After a
 // failure the next call sends the rest.
-func (r *Register) sendOwed(ctx context.Context, i *Incident) error {
-	for len(i.Owed) > 0 {
+func (r *Register) sendUnqueued(ctx context.Context, i *Incident) error {
+	for len(i.Unqueued) > 0 {
 		seq, at := uint64(1), i.Opened
-		if i.Owed[0] == EventCompleted {
+		if i.Unqueued[0] == EventCompleted {
 			seq, at = 2, i.Completed
 		}
-		e := message(i, i.Owed[0], seq, at)
+		e := message(i, i.Unqueued[0], seq, at)
 		if err := r.Outbox.Send(ctx, e, announcement(i, e)); err != nil {
 			return err
 		}
-		i.Owed = i.Owed[1:]
+		i.Unqueued = i.Unqueued[1:]
 	}
 	return nil
 }

@@ -142,9 +142,9 @@ type Incident struct {
 	CloseNote string             `json:"close_note,omitempty"`
 
 	Timeline Timeline `json:"timeline"`
-	// Owed are the types of the events that are still to be sent. ToldCompleted is set once the
+	// Unqueued are the types of the events that are still to be sent. ToldCompleted is set once the
 	// event of completion was among them, which is sent only once.
-	Owed          []string `json:"owed,omitempty"`
+	Unqueued      []string `json:"owed,omitempty"`
 	ToldCompleted bool     `json:"told_completed,omitempty"`
 
 	Extra jsonkeep.Extra `json:"+,omitempty"`
@@ -313,7 +313,7 @@ func (i *Incident) clone() *Incident {
 	c.Work.Failures = slices.Clone(i.Work.Failures)
 	c.Holders = slices.Clone(i.Holders)
 	c.Waived = slices.Clone(i.Waived)
-	c.Owed = slices.Clone(i.Owed)
+	c.Unqueued = slices.Clone(i.Unqueued)
 	c.Timeline = i.Timeline.clone()
 	c.Passed = make(map[Item]time.Time, len(i.Passed))
 	for item, at := range i.Passed {

@@ -78,7 +78,7 @@ func (r *Register) Open(ctx context.Context, i Incident, targets []Target) (*Inc
 		return nil, fmt.Errorf("make the mark of an incident: %w", err)
 	}
 	i.Schema, i.Mark, i.Keys = schema, i.ID+"."+hex.EncodeToString(unique), len(targets)
-	i.Owed = []string{EventOpened}
+	i.Unqueued = []string{EventOpened}
 	rec := r.lock(i.ID)
 	defer rec.mu.Unlock()
 	if rec.now == nil {
@@ -153,8 +153,8 @@ func (r *Register) Close(ctx context.Context, id string, change func(*Incident, 
 			return err
 		}
 		next.Closed, next.Holders, after = now, nil, next
-		// The owed events are sent first: no tick looks at a closed incident.
-		if err := r.sendOwed(ctx, next); err != nil {
+		// The unqueued events are sent first: no tick looks at a closed incident.
+		if err := r.sendUnqueued(ctx, next); err != nil {
 			return err
 		}
 		data, err := next.encode()

@@ -16,7 +16,7 @@ import (
 const sweepEvery = 24 * time.Hour
 
 // Tick is called about once a minute. It stores how the keys of each incident stand, continues the
-// work, sends the events that are owed, and records what of the checklists has passed. It
+// work, sends its unqueued events, and records what of the checklists has passed. It
 // touches no storage in a mount that never had an incident, nor for incidents of which nothing
 // new is known.
 func (r *Register) Tick(ctx context.Context) error {
@@ -84,7 +84,7 @@ func (r *Register) Sweep(ctx context.Context) error {
 }
 
 // tend stores how the keys of an incident stand and what of its checklist has passed, if that is
-// new, and sends the events that it owes. The caller holds the lock of rec.
+// new, and sends its unqueued events. The caller holds the lock of rec.
 func (r *Register) tend(ctx context.Context, rec *record) error {
 	now := r.store.Now()
 	r.tallies.endTriedBy(rec.now.Mark, now)
@@ -92,7 +92,7 @@ func (r *Register) tend(ctx context.Context, rec *record) error {
 	if r.tallies.complete(next.Mark) {
 		next.notePassed(now, r.Check(next))
 	}
-	err := r.sendOwed(ctx, next)
+	err := r.sendUnqueued(ctx, next)
 	asOf := next.AsOf
 	next.AsOf = rec.now.AsOf
 	if !next.equal(rec.now) {
@@ -120,7 +120,7 @@ func (i *Incident) notePassed(now time.Time, checks []Check) {
 			i.Timeline.Add(now, "", "all of the checklist has passed")
 			if !i.ToldCompleted {
 				i.ToldCompleted = true
-				i.Owed = append(i.Owed, EventCompleted)
+				i.Unqueued = append(i.Unqueued, EventCompleted)
 			}
 		} else {
 			i.Timeline.Add(now, "", "the checklist has items left again")

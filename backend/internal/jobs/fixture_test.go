@@ -78,7 +78,7 @@ func openFixture(t *testing.T, memory *storetest.Memory, c *clock.Manual) *fixtu
 	f.keeper = &lifecycle.Keeper{
 		Store: s, Clock: c, Rand: rand.Reader, Uses: uses, Logger: logger,
 		Observers: []lifecycle.Observer{{Before: evidence.New(s, uses, c, logger).NoteEnded}},
-		Owing:     worker.NewQueue[string](worker.New("events", logger), lifecycle.MaxOwing), Outbox: noOutbox{}, JobOver: func(string) bool { return false },
+		Unqueued:  worker.NewQueue[string](worker.New("events", logger), lifecycle.MaxUnqueuedKeys), Outbox: noOutbox{}, JobOver: func(string) bool { return false },
 	}
 	uses.Recover(t.Context())
 	f.ticker, f.bulk = NewTicker(f.keeper, logger, func(Run) {}), NewBulk(NewUnderWay(s), f.keeper, logger)

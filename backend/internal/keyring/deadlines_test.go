@@ -267,7 +267,7 @@ func TestARecordedRetirementKeepsTheOutcomeOfTransitions(t *testing.T) {
 				f.tick(25 * time.Hour)
 			}
 			f.must(c(f))
-			f.k.History, f.k.Owed = nil, nil // the two differ in who recorded the end
+			f.k.History, f.k.Unqueued = nil, nil // the two differ in who recorded the end
 		}
 		if a, b := dump(t, ticked.k), dump(t, late.k); a != b {
 			t.Errorf("%s: with a tick before\n%s\nwithout\n%s", name, a, b)

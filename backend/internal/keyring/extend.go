@@ -98,7 +98,7 @@ func (k *Key) ExtendForSlowWrite(prev *Key, now time.Time) bool {
 		return false
 	}
 	moved := false
-	owes := len(k.Owed) > 0
+	owes := len(k.Unqueued) > 0
 	for i := range k.Versions {
 		v := &k.Versions[i]
 		before, _ := prev.Version(v.Number)
@@ -129,7 +129,7 @@ func (k *Key) ExtendForSlowWrite(prev *Key, now time.Time) bool {
 	}
 	k.Recorded = now
 	if !owes { // no webhook is waiting for events
-		k.forgetOwed()
+		k.forgetUnqueued()
 	}
 	return true
 }

@@ -12,12 +12,12 @@ import (
 const (
 	// HistoryLimit is how many events the history of a key has at most.
 	HistoryLimit = 100
-	// OwedLimit is how many events a key keeps at most until they are copied to the outbox.
+	// UnqueuedLimit is how many events a key keeps at most until they are copied to the outbox.
 	// Beyond that the oldest are dropped, and no webhook gets them. An event that delivers the
 	// only copy of a new key is always kept.
-	OwedLimit = 100
-	// OwedBytes is about how many bytes they take at most. Beyond that the same happens.
-	OwedBytes = 64 << 10
+	UnqueuedLimit = 100
+	// UnqueuedBytes is about how many bytes they take at most. Beyond that the same happens.
+	UnqueuedBytes = 64 << 10
 )
 
 // Event is something that happened to a key, as its history shows it.
@@ -72,7 +72,7 @@ const (
 	EventKeyExchanged       EventType = "key.exchanged"
 )
 
-// Record adds an event to the history of k, and to its owed events, which webhooks get soon
+// Record adds an event to the history of k, and to its unqueued events, which webhooks get soon
 // after the commit. Beyond their limits both drop their oldest events. Record changes k in
 // place.
 func (k *Key) Record(c Cause, t EventType, version int, detail string) {
@@ -85,8 +85,8 @@ func (k *Key) Record(c Cause, t EventType, version int, detail string) {
 		Actor: c.Actor, EntityID: c.EntityID, Accessor: c.Accessor, Reason: c.Reason, Detail: detail,
 	}
 	k.History = append(k.History, e)
-	k.Owed = append(k.Owed, e)
-	k.boundOwed()
+	k.Unqueued = append(k.Unqueued, e)
+	k.boundUnqueued()
 }
 
 // EventsSince returns the events in the history of k that prev did not have. prev is the key as it
@@ -99,32 +99,32 @@ func (k *Key) EventsSince(prev *Key) []Event {
 	return k.History[i:]
 }
 
-// boundOwed drops the oldest owed events beyond OwedLimit and OwedBytes. They must never make
+// boundUnqueued drops the oldest unqueued events beyond UnqueuedLimit and UnqueuedBytes. They must never make
 // an entry so large that the next transition cannot be stored.
-func (k *Key) boundOwed() {
+func (k *Key) boundUnqueued() {
 	size := 0
-	for i := range k.Owed {
-		size += k.Owed[i].size()
+	for i := range k.Unqueued {
+		size += k.Unqueued[i].size()
 	}
-	for i := 0; i < len(k.Owed)-1 && (len(k.Owed) > OwedLimit || size > OwedBytes); {
-		if k.hasOnlyCopy(&k.Owed[i]) {
+	for i := 0; i < len(k.Unqueued)-1 && (len(k.Unqueued) > UnqueuedLimit || size > UnqueuedBytes); {
+		if k.hasOnlyCopy(&k.Unqueued[i]) {
 			i++
 			continue
 		}
-		size -= k.Owed[i].size()
-		k.Owed = slices.Delete(k.Owed, i, i+1)
-		k.OwedDropped++
+		size -= k.Unqueued[i].size()
+		k.Unqueued = slices.Delete(k.Unqueued, i, i+1)
+		k.UnqueuedDropped++
 	}
 }
 
-// OwesMuch reports whether k has at least a quarter of the owed events that it may have: they
+// HasBacklog reports whether k has at least a quarter of the unqueued events that it may have: they
 // are made faster than they are copied to the outbox.
-func (k *Key) OwesMuch() bool {
+func (k *Key) HasBacklog() bool {
 	size := 0
-	for i := range k.Owed {
-		size += k.Owed[i].size()
+	for i := range k.Unqueued {
+		size += k.Unqueued[i].size()
 	}
-	return len(k.Owed) >= OwedLimit/4 || size >= OwedBytes/4
+	return len(k.Unqueued) >= UnqueuedLimit/4 || size >= UnqueuedBytes/4
 }
 
 // hasOnlyCopy reports whether e delivers the only copy of a new key. Such an event is never

@@ -92,11 +92,11 @@ type Key struct {
 	History   []Event `json:"history,omitempty"`
 	// EventSeq is the number of the last event of the key.
 	EventSeq uint64 `json:"event_seq,omitempty"`
-	// Owed are the events that have not been copied to the outbox yet. They are committed with
+	// Unqueued are the events that have not been copied to the outbox yet. They are committed with
 	// the transition that made them.
-	Owed []Event `json:"owed,omitempty"`
-	// OwedDropped counts the events that were removed from Owed because there were too many.
-	OwedDropped uint64 `json:"owed_dropped,omitempty"`
+	Unqueued []Event `json:"owed,omitempty"`
+	// UnqueuedDropped counts the events that were removed from Unqueued because there were too many.
+	UnqueuedDropped uint64 `json:"owed_dropped,omitempty"`
 	// Announced is the time of the planned rotation for which rotation.upcoming was recorded
 	// last.
 	Announced time.Time `json:"announced,omitzero"`
@@ -299,7 +299,7 @@ func (k *Key) Clone() *Key {
 	c.Attempts = slices.Clone(k.Attempts)
 	c.Jobs = slices.Clone(k.Jobs)
 	c.History = slices.Clone(k.History)
-	c.Owed = slices.Clone(k.Owed)
+	c.Unqueued = slices.Clone(k.Unqueued)
 	c.Confirmations = slices.Clone(k.Confirmations)
 	return &c
 }

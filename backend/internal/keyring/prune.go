@@ -63,19 +63,19 @@ func (k *Key) forget(i int) {
 	k.Versions = slices.Delete(k.Versions, i, i+1)
 }
 
-// Trim makes k ready to be stored. It removes the owed events, unless there are webhooks that wait
+// Trim makes k ready to be stored. It removes the unqueued events, unless there are webhooks that wait
 // for them, and then whatever is too much for one entry, see fit.
 func (k *Key) Trim(awaited bool) {
 	if !awaited {
-		k.forgetOwed()
+		k.forgetUnqueued()
 	}
 	k.fit()
 }
 
-// forgetOwed removes all owed events from k, and with them each Handover, which only its event
+// forgetUnqueued removes all unqueued events from k, and with them each Handover, which only its event
 // can deliver. A pending version keeps its Handover: its event is still to come.
-func (k *Key) forgetOwed() {
-	k.Owed, k.OwedDropped = nil, 0
+func (k *Key) forgetUnqueued() {
+	k.Unqueued, k.UnqueuedDropped = nil, 0
 	for i := range k.Versions {
 		if v := &k.Versions[i]; v.State != StatePending {
 			v.Handover = nil
@@ -130,7 +130,7 @@ func (k *Key) size() int {
 	for i := range k.Versions {
 		n += k.Versions[i].size()
 	}
-	for _, events := range [][]Event{k.History, k.Owed} {
+	for _, events := range [][]Event{k.History, k.Unqueued} {
 		for i := range events {
 			n += events[i].size()
 		}

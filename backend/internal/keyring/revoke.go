@@ -143,7 +143,7 @@ func (k *Key) EndAll(c Cause, cleanup Cleanup) *Key {
 	n.Record(c, EventKeyDeleted, 0, "")
 	tomb := &Key{Schema: Schema, ID: n.ID, Name: n.Name, Role: n.Role, CreatedTime: n.CreatedTime, Recorded: n.Recorded,
 		NextTick: n.NextTick, Deleted: c.Now, CustomMetadata: n.CustomMetadata, Cleanup: &cleanup, History: n.History[len(n.History)-1:],
-		EventSeq: n.EventSeq, Owed: n.Owed, OwedDropped: n.OwedDropped, Jobs: n.Jobs, Extra: n.Extra}
+		EventSeq: n.EventSeq, Unqueued: n.Unqueued, UnqueuedDropped: n.UnqueuedDropped, Jobs: n.Jobs, Extra: n.Extra}
 	for _, v := range n.Versions {
 		if v.EndsCompromised && !v.State.Ended() {
 			v.end(StateCompromised, c.Now, v.Reason)

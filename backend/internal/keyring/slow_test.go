@@ -50,8 +50,8 @@ func TestStoredMovesWhatTheChangeHasMoved(t *testing.T) {
 		if moved != c.moved || !v.OverlapEnds.Equal(t0.Add(time.Duration(c.ends)*minute)) || !v.AcceptedUntil.Equal(t0.Add(time.Duration(c.until)*minute)) {
 			t.Errorf("%s: moved %v, the overlap to %s, the end to %s", name, moved, v.OverlapEnds.Sub(t0), v.AcceptedUntil.Sub(t0))
 		}
-		if told := len(next.History) == 1; told != c.moved || len(next.Owed) > 0 {
-			t.Errorf("%s: the history has %d events, of which %d are owed to nobody", name, len(next.History), len(next.Owed))
+		if told := len(next.History) == 1; told != c.moved || len(next.Unqueued) > 0 {
+			t.Errorf("%s: the history has %d events, of which %d are owed to nobody", name, len(next.History), len(next.Unqueued))
 		}
 		for _, e := range next.History {
 			if e.Actor != keyring.ActorPeriodic {

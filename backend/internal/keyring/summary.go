@@ -9,13 +9,13 @@ import (
 )
 
 // Summary returns the part of k that lists show, whose size does not grow with the age of the key. It
-// lacks earlier requests, owed events, all of the history but DisabledEvent and RotationEvent, and the
+// lacks earlier requests, unqueued events, all of the history but DisabledEvent and RotationEvent, and the
 // versions before the oldest one that is accepted or can be restored. A summary must not be committed,
 // nor used to verify a token.
 func (k *Key) Summary() *Key {
 	s := *k
 	s.CreatedBy, s.CreatedByID = k.Creator()
-	s.History, s.Owed, s.Requests, s.Attempts = nil, nil, nil, nil
+	s.History, s.Unqueued, s.Requests, s.Attempts = nil, nil, nil, nil
 	for _, e := range []*Event{k.DisabledEvent(), k.RotationEvent()} {
 		if e != nil {
 			s.History = append(s.History, *e)

@@ -59,7 +59,7 @@ func (kp *Keeper) Apply(ctx context.Context, id string, minute int64, early bool
 // advance does everything that is due for a key that exists, in one commit: promotions and
 // retirements, which Key.Advance makes, a rotation, and what observers have to add. Promotions
 // and retirements come first: they may make room for a rotation, or leave the key in need of one.
-// Events that the key owes are copied to the outbox before that.
+// Unqueued events of the key are copied to the outbox before that.
 //
 // It commits the key even if nothing was due, so that it is filed anew, but not if onlyIfDue is
 // set: then the key is filed as it should be. It reports whether it has committed it.
@@ -69,7 +69,7 @@ func (kp *Keeper) advance(ctx context.Context, before *keyring.Key, onlyIfDue bo
 		return false, err
 	}
 	k := before
-	if len(before.Owed) > 0 {
+	if len(before.Unqueued) > 0 {
 		k, err = kp.copyEvents(ctx, before)
 	}
 	if ctx.Err() != nil {
@@ -77,7 +77,7 @@ func (kp *Keeper) advance(ctx context.Context, before *keyring.Key, onlyIfDue bo
 	}
 	if err != nil {
 		// The key keeps the events, and what is due does not wait for them.
-		kp.Logger.Warn("the events of a key could not be queued for webhooks; this is tried again", "key_id", before.ID, "owed", len(before.Owed), "error", err)
+		kp.Logger.Warn("the events of a key could not be queued for webhooks; this is tried again", "key_id", before.ID, "owed", len(before.Unqueued), "error", err)
 		k = before
 	}
 	cause := keyring.Cause{Now: k.Now(kp.Store.NoteTime()), Actor: keyring.ActorPeriodic}

@@ -71,7 +71,7 @@ func (kp *Keeper) update(ctx context.Context, id string, present func() time.Tim
 	if err := kp.commit(ctx, before, after, r, now); err != nil {
 		return before, nil, r, err
 	}
-	if after.OwesMuch() {
+	if after.HasBacklog() {
 		after = kp.copyBacklog(ctx, after, r, now)
 	}
 	return before, after, r, nil
@@ -138,8 +138,8 @@ func (kp *Keeper) commit(ctx context.Context, prev, next *keyring.Key, r *role.R
 			o.After(prev, next, err)
 		}
 	}
-	if err == nil && len(next.Owed) > 0 {
-		kp.Owing.Add(next.ID)
+	if err == nil && len(next.Unqueued) > 0 {
+		kp.Unqueued.Add(next.ID)
 	}
 	return err
 }
@@ -157,7 +157,7 @@ func (kp *Keeper) due(ctx context.Context, k *keyring.Key, r *role.Role, now tim
 	case k.Cleanup != nil:
 		due.Add(now) // a crash may cut the deletion off
 	}
-	if len(k.Owed) > 0 {
+	if len(k.Unqueued) > 0 {
 		due.Add(kp.copyAgainAt(k, now))
 	}
 	return due.Time

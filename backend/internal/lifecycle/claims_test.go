@@ -30,9 +30,9 @@ func unread(t *testing.T, change func(*role.Role)) (w *world, o *outbox, id stri
 	return w, o, w.create(lifecycle.Spec{Name: "client"}).Key.ID
 }
 
-func (w *world) copyOwed(id string) {
+func (w *world) copyUnqueued(id string) {
 	w.t.Helper()
-	if err := w.keeper.CopyOwed(w.t.Context(), id); err != nil {
+	if err := w.keeper.CopyUnqueued(w.t.Context(), id); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -69,17 +69,17 @@ func mustJSON(t *testing.T, v any) []byte {
 func TestWhatIsNotKeptIsHandedOverAndForgotten(t *testing.T) {
 	t.Parallel()
 	w, o, id := unread(t, nil)
-	w.copyOwed(id)
+	w.copyUnqueued(id)
 	w.handed(o, id, 1)
 	w.run(24*time.Hour+10*time.Minute, nil)
-	w.copyOwed(id)
+	w.copyUnqueued(id)
 	w.expectStates(id, "1 retiring, 2 active")
 	w.handed(o, id, 2)
 	result := w.rotate(id, lifecycle.RotateOverrides{})
 	if result.Token == "" {
 		t.Error("a rotation by hand answers no key")
 	}
-	w.copyOwed(id)
+	w.copyUnqueued(id)
 	w.handed(o, id, 3)
 }
 
@@ -90,7 +90,7 @@ func TestAHandoverStaysUntilItsEventIsCopied(t *testing.T) {
 	w, o, id := unread(t, nil)
 	o.fails = errors.New("outbox is down")
 	w.run(24*time.Hour+10*time.Minute, nil)
-	for range 2 * keyring.OwedLimit {
+	for range 2 * keyring.UnqueuedLimit {
 		if err := w.keeper.Emit(t.Context(), id, "test", func(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
 			k.Record(c, keyring.EventAnomalyDetected, 2, "")
 			return true
@@ -102,7 +102,7 @@ func TestAHandoverStaysUntilItsEventIsCopied(t *testing.T) {
 	w.tellTo(o)
 	w.run(time.Hour, nil)
 	o.fails = nil
-	w.copyOwed(id)
+	w.copyUnqueued(id)
 	w.handed(o, id, 2)
 }
 
@@ -121,7 +121,7 @@ func TestARotationWaitsUntilSomebodyCanClaimTheKey(t *testing.T) {
 	o.nobody = ""
 	w.run(time.Hour, nil)
 	w.expectStates(id, "1 retiring, 2 active")
-	w.copyOwed(id)
+	w.copyUnqueued(id)
 	w.handed(o, id, 2)
 	if k := w.key(id); k.Blocked != "" {
 		t.Errorf("still blocked by %q", k.Blocked)
@@ -166,7 +166,7 @@ func TestAPromotionWaitsToo(t *testing.T) {
 	o.nobody = ""
 	w.run(65*time.Minute, nil)
 	w.expectStates(id, "1 retiring, 2 active")
-	w.copyOwed(id)
+	w.copyUnqueued(id)
 	w.handed(o, id, 2)
 	w.run(30*time.Minute, nil)
 	w.expectStates(id, "1 retiring, 2 active") // and there is no additional rotation
@@ -200,7 +200,7 @@ func TestAVersionThatNobodyCouldClaimIsReplaced(t *testing.T) {
 		w.expectStates(id, "1 retired, 2 active, 3 pending")
 		w.run(2*time.Hour+time.Minute, nil)
 		w.expectStates(id, "1 retired, 2 retired, 3 active")
-		w.copyOwed(id)
+		w.copyUnqueued(id)
 		w.handed(o, id, 3)
 		w.run(4*time.Hour, nil)
 		w.expectStates(id, "1 retired, 2 retired, 3 active")
@@ -225,7 +225,7 @@ func TestAVersionThatNobodyCouldClaimWaitsForNoWindow(t *testing.T) {
 	w.expectStates(id, "1 retired, 2 active, 3 pending")
 	w.run(2*time.Hour+time.Minute, nil)
 	w.expectStates(id, "1 retired, 2 retiring, 3 active")
-	w.copyOwed(id)
+	w.copyUnqueued(id)
 	w.handed(o, id, 3)
 }
 
@@ -287,7 +287,7 @@ func TestNothingIsKeptForNobody(t *testing.T) {
 	if done, _, err := w.keeper.RotateForJob(t.Context(), id, "job", byTest(), lifecycle.RotateOverrides{}); !done || err != nil {
 		t.Errorf("a job: %v, %v", done, err)
 	}
-	w.copyOwed(id)
+	w.copyUnqueued(id)
 	w.handed(o, id, 3)
 	// A leased key is answered to the holder of the lease.
 	leased := w.create(lifecycle.Spec{Lease: &keyring.Lease{EntityID: "e"}, ExpireTime: w.clock.Now().Add(time.Hour)})

@@ -332,7 +332,7 @@ func withUnknownUse(k *keyring.Key) *keyring.Key {
 	}
 	c, last := k.Clone(), k.History[len(k.History)-1]
 	c.History, c.EventSeq = c.History[:len(c.History)-1], c.EventSeq-1
-	c.Owed = slices.DeleteFunc(c.Owed, func(e keyring.Event) bool { return e.Seq == last.Seq })
+	c.Unqueued = slices.DeleteFunc(c.Unqueued, func(e keyring.Event) bool { return e.Seq == last.Seq })
 	for i := range c.Versions {
 		if c.Versions[i].Number == last.Version {
 			c.Versions[i].JudgedAtPercent = 100

@@ -46,7 +46,7 @@ func (kp *Keeper) storeTombstone(ctx context.Context, k *keyring.Key, cause keyr
 
 // finishDelete removes what a deleted key has left behind: its entries in the indexes, and its
 // tombstone if that has no compromised versions. Before that it passes on the events that the
-// key still owes. After an error it has to be called again.
+// key has not queued yet. After an error it has to be called again.
 func (kp *Keeper) finishDelete(ctx context.Context, tomb *keyring.Key) error {
 	settled, err := kp.copyEvents(ctx, tomb)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 
 // Outbox delivers the events of keys to webhooks. It is implemented by webhook.Outbox.
 //
-// A key owes its events from the commit that made them: they stay in its own entry until Copy
+// The events of a key are unqueued from the commit that made them: they stay in its own entry until Copy
 // has stored them for delivery. So each event is delivered at least once, with the same id,
 // even if the process crashes in between.
 type Outbox interface {
@@ -28,8 +28,8 @@ type Outbox interface {
 	Claimable(ctx context.Context, k *keyring.Key) (can bool, why string, err error)
 }
 
-// MaxOwing bounds how many keys that owe events wait in memory, see Keeper.Owing.
-const MaxOwing = 16_384
+// MaxUnqueuedKeys bounds how many keys with unqueued events wait in memory, see Keeper.Unqueued.
+const MaxUnqueuedKeys = 16_384
 
 // maxFailing is how many keys may fail in a row before CopyEvents ends.
 const maxFailing = 8
@@ -39,15 +39,15 @@ const maxFailing = 8
 // failed is tried by the next run, unless the key is damaged in storage.
 func (kp *Keeper) CopyEvents(ctx context.Context) error {
 	failures, failed := worker.Failures{Most: maxFailing}, map[string]bool{}
-	for range len(kp.Owing.Items()) {
-		id := <-kp.Owing.Items()
+	for range len(kp.Unqueued.Items()) {
+		id := <-kp.Unqueued.Items()
 		if failed[id] {
 			continue // it is in the queue once more
 		}
-		err := kp.CopyOwed(ctx, id)
+		err := kp.CopyUnqueued(ctx, id)
 		if err != nil && !errors.Is(err, store.ErrDamaged) {
 			failed[id] = true
-			kp.Owing.PutBack(id)
+			kp.Unqueued.PutBack(id)
 		}
 		if failures.Note(err); failures.TooMany() || ctx.Err() != nil {
 			break
@@ -56,12 +56,12 @@ func (kp *Keeper) CopyEvents(ctx context.Context) error {
 	return cmp.Or(ctx.Err(), failures.First)
 }
 
-// CopyOwed gives the owed events of a key to Outbox.Copy, and commits that the key owes them no
+// CopyUnqueued gives the unqueued events of a key to Outbox.Copy, and commits that the key keeps them no
 // more.
-func (kp *Keeper) CopyOwed(ctx context.Context, id string) error {
+func (kp *Keeper) CopyUnqueued(ctx context.Context, id string) error {
 	defer kp.Store.LockKey(id)()
 	k, err := kp.Store.Key(ctx, id)
-	if err != nil || k == nil || len(k.Owed) == 0 {
+	if err != nil || k == nil || len(k.Unqueued) == 0 {
 		return err
 	}
 	if !k.Deleted.IsZero() {
@@ -78,13 +78,13 @@ func (kp *Keeper) CopyOwed(ctx context.Context, id string) error {
 	return kp.commit(ctx, k, next, r, kp.Store.NoteTime())
 }
 
-// copyEvents gives the owed events of k to Outbox.Copy, and returns a copy of k that owes none,
-// which the caller commits. It returns k itself if it owes none.
+// copyEvents gives the unqueued events of k to Outbox.Copy, and returns a copy of k that has none,
+// which the caller commits. It returns k itself if it has none.
 func (kp *Keeper) copyEvents(ctx context.Context, k *keyring.Key) (*keyring.Key, error) {
-	if len(k.Owed) == 0 {
+	if len(k.Unqueued) == 0 {
 		return k, nil
 	}
-	err := kp.Outbox.Copy(ctx, k, k.Owed)
+	err := kp.Outbox.Copy(ctx, k, k.Unqueued)
 	if err == nil || ctx.Err() == nil { // else it was broken off, and says nothing
 		kp.copyFails.Store(err != nil)
 	}
@@ -96,7 +96,7 @@ func (kp *Keeper) copyEvents(ctx context.Context, k *keyring.Key) (*keyring.Key,
 	return next, nil
 }
 
-// copyBacklog copies the owed events of k at once, because they have become many, and returns the
+// copyBacklog copies the unqueued events of k at once, because they have become many, and returns the
 // key as it is stored then. The request that has changed the key waits for that. So changes that
 // come faster than their events can be copied are slowed down, and no event is dropped. It runs
 // after the commit of the change, so that it delays no revocation. If it fails, the key keeps
@@ -107,23 +107,23 @@ func (kp *Keeper) copyBacklog(ctx context.Context, k *keyring.Key, r *role.Role,
 		err = kp.commit(ctx, k, copied, r, now)
 	}
 	if err != nil {
-		kp.Logger.Debug("the events of a key could not be queued for webhooks; this is tried again", "key_id", k.ID, "owed", len(k.Owed), "error", err)
+		kp.Logger.Debug("the events of a key could not be queued for webhooks; this is tried again", "key_id", k.ID, "owed", len(k.Unqueued), "error", err)
 		return k
 	}
 	return copied
 }
 
 const (
-	// copySoon is for how long each tick tries to copy what a key owes, and maxCopyPause
+	// copySoon is for how long each tick tries to copy the unqueued events of a key, and maxCopyPause
 	// is the longest pause after that.
 	copySoon     = 2 * time.Minute
 	maxCopyPause = time.Hour
 )
 
-// copyAgainAt returns when a tick is to copy the owed events of k: the next one, or, if copying
+// copyAgainAt returns when a tick is to copy the unqueued events of k: the next one, or, if copying
 // fails, after pauses that grow with the age of the oldest event.
 func (kp *Keeper) copyAgainAt(k *keyring.Key, now time.Time) time.Time {
-	age := now.Sub(k.Owed[0].Time)
+	age := now.Sub(k.Unqueued[0].Time)
 	if age < copySoon || !kp.copyFails.Load() {
 		return now
 	}

@@ -7,7 +7,7 @@
 //   - have package keyring make the changed key, a pure function of key, role and time
 //   - have the observers add to it what that means for the clients
 //   - work out when the key is due next
-//   - store it in one write, with the events that it owes to webhooks, and tell the observers
+//   - store it in one write, with its unqueued events, and tell the observers
 //
 // A failure before the write changes nothing; after it nothing has to be undone.
 //
@@ -51,10 +51,10 @@ type Keeper struct {
 	Logger hclog.Logger
 	// Observers are told of each change, in this order.
 	Observers []Observer
-	// Owing has the keys that owe events to webhooks. Its worker runs CopyEvents, which gives these to
+	// Unqueued has the keys with events that are not in the outbox yet. Its worker runs CopyEvents, which gives these to
 	// Outbox. It is only a reminder: the events are stored with their keys, and the tick finds them, too.
-	Owing  *worker.Queue[string]
-	Outbox Outbox
+	Unqueued *worker.Queue[string]
+	Outbox   Outbox
 	// JobOver reports whether a job or an incident that has marked keys is over, so that they can
 	// forget it. It touches no storage, and locks no key.
 	JobOver func(mark string) bool

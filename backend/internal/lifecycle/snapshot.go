@@ -140,7 +140,7 @@ func (kp *Keeper) recreate(ctx context.Context, o CatchUp) (done CaughtUp, err e
 		// A key that may still be given back keeps its id for that.
 		o.Cause.Now = now
 		next, r = e.EndAll(o.Cause, keyring.Cleanup{Role: e.Role}), nil
-		next.Name, next.Imported, next.Owed = "", len(leaked) > 0, nil
+		next.Name, next.Imported, next.Unqueued = "", len(leaked) > 0, nil
 		if live {
 			done.Missing = e.Accepted(now)
 			if next.ID, err = kp.Store.NewID(kp.Rand); err != nil {

@@ -48,7 +48,7 @@ func (o *outbox) Copy(_ context.Context, k *keyring.Key, events []keyring.Event)
 	if o.fails != nil {
 		return o.fails
 	}
-	o.dropped += k.OwedDropped
+	o.dropped += k.UnqueuedDropped
 	for _, e := range events {
 		if v, ok := k.Version(e.Version); ok && e.Type == keyring.EventVersionActivated && len(v.Handover) > 0 {
 			if o.offered == nil {
@@ -96,8 +96,8 @@ func TestWhatCannotBeToldHoldsNoTransitionUp(t *testing.T) {
 	last := w.key(id).EventSeq
 	o.fails = nil
 	w.run(2*time.Hour, nil)
-	if k := w.key(id); len(k.Owed) != 0 || k.OwedDropped != 0 {
-		t.Errorf("%d events are still owed", len(k.Owed))
+	if k := w.key(id); len(k.Unqueued) != 0 || k.UnqueuedDropped != 0 {
+		t.Errorf("%d events are still owed", len(k.Unqueued))
 	}
 	if uint64(len(o.told))+o.dropped < last {
 		t.Errorf("%d events of %d were told and %d counted as dropped", len(o.told), last, o.dropped)
@@ -126,22 +126,22 @@ func TestTheLastTransitionsAreToldWhereMoreIsOwedThanFits(t *testing.T) {
 		}
 	}
 	k := w.key(id)
-	data, err := json.Marshal(k.Owed)
+	data, err := json.Marshal(k.Unqueued)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(k.Owed) > keyring.OwedLimit || len(data) > keyring.OwedBytes {
-		t.Errorf("%d events of %d bytes are owed", len(k.Owed), len(data))
+	if len(k.Unqueued) > keyring.UnqueuedLimit || len(data) > keyring.UnqueuedBytes {
+		t.Errorf("%d events of %d bytes are owed", len(k.Unqueued), len(data))
 	}
-	if k.Owed[len(k.Owed)-1].Seq != k.EventSeq {
+	if k.Unqueued[len(k.Unqueued)-1].Seq != k.EventSeq {
 		t.Error("the last event is not owed")
 	}
-	if uint64(len(k.Owed))+k.OwedDropped != k.EventSeq {
-		t.Errorf("%d owed and %d dropped of %d", len(k.Owed), k.OwedDropped, k.EventSeq)
+	if uint64(len(k.Unqueued))+k.UnqueuedDropped != k.EventSeq {
+		t.Errorf("%d owed and %d dropped of %d", len(k.Unqueued), k.UnqueuedDropped, k.EventSeq)
 	}
 	o.fails = nil
 	w.run(10*time.Minute, nil)
-	if uint64(len(o.told))+o.dropped != k.EventSeq || w.key(id).OwedDropped != 0 {
+	if uint64(len(o.told))+o.dropped != k.EventSeq || w.key(id).UnqueuedDropped != 0 {
 		t.Errorf("told %d, dropped %d of %d", len(o.told), o.dropped, k.EventSeq)
 	}
 }
@@ -154,7 +154,7 @@ func TestWhoChangesAKeyFasterThanItIsToldPays(t *testing.T) {
 	o := &outbox{}
 	w.tellTo(o)
 	id := w.create(lifecycle.Spec{Name: "client"}).Key.ID
-	for range 3 * keyring.OwedLimit {
+	for range 3 * keyring.UnqueuedLimit {
 		if err := w.keeper.Emit(t.Context(), id, "test", func(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
 			k.Record(c, keyring.EventAnomalyDetected, 1, "")
 			return true
@@ -163,11 +163,11 @@ func TestWhoChangesAKeyFasterThanItIsToldPays(t *testing.T) {
 		}
 	}
 	k := w.key(id)
-	if len(k.Owed) > keyring.OwedLimit/2 {
-		t.Errorf("%d events are owed", len(k.Owed))
+	if len(k.Unqueued) > keyring.UnqueuedLimit/2 {
+		t.Errorf("%d events are owed", len(k.Unqueued))
 	}
-	if told := uint64(len(o.told)); o.dropped != 0 || k.OwedDropped != 0 || told+uint64(len(k.Owed)) != k.EventSeq {
-		t.Errorf("%d are told, %d owed, %d dropped of %d", told, len(k.Owed), o.dropped+k.OwedDropped, k.EventSeq)
+	if told := uint64(len(o.told)); o.dropped != 0 || k.UnqueuedDropped != 0 || told+uint64(len(k.Unqueued)) != k.EventSeq {
+		t.Errorf("%d are told, %d owed, %d dropped of %d", told, len(k.Unqueued), o.dropped+k.UnqueuedDropped, k.EventSeq)
 	}
 	if most := int(k.EventSeq) / 10; o.tried > most {
 		t.Errorf("they were copied %d times, want at most %d", o.tried, most)
@@ -191,8 +191,8 @@ func TestWhatIsOnlyLateIsToldByTheNextTick(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.run(2*time.Minute, nil)
-	if k := w.key(id); len(k.Owed) != 0 {
-		t.Errorf("%d events are owed two minutes later", len(k.Owed))
+	if k := w.key(id); len(k.Unqueued) != 0 {
+		t.Errorf("%d events are owed two minutes later", len(k.Unqueued))
 	}
 }
 

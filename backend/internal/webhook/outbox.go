@@ -44,8 +44,8 @@ func (o *Outbox) Copy(ctx context.Context, k *keyring.Key, events []keyring.Even
 	for _, e := range events {
 		list = append(list, webhookEvent(k, e))
 	}
-	if k.OwedDropped > 0 && len(list) > 0 {
-		list[0].Data["events_missed"] = k.OwedDropped
+	if k.UnqueuedDropped > 0 && len(list) > 0 {
+		list[0].Data["events_missed"] = k.UnqueuedDropped
 	}
 	return o.Hooks.Enqueue(ctx, list...)
 }
