@@ -184,7 +184,7 @@ func (c *call) noteIncident(ctx context.Context, i *incident.Incident, cause key
 				return nil, badInput("keys, index %d: there is no key of this name", at)
 			}
 			active, ok := k.Active()
-			if _, affected := k.MarkOf(i.Mark); !affected {
+			if _, affected := k.MarkOf(i.UID); !affected {
 				return nil, badInput("keys, index %d: this key is not affected by incident %q", at, i.ID)
 			} else if !ok {
 				return nil, badInput("keys, index %d: this key has no active version: rotate it first", at)
@@ -192,7 +192,7 @@ func (c *call) noteIncident(ctx context.Context, i *incident.Incident, cause key
 			told[k.ID] = active.Number
 		}
 		for id, version := range told {
-			if err := c.keeper.NoteTold(ctx, id, i.Mark, version, cause.Actor, c.store.Now()); err != nil {
+			if err := c.keeper.NoteTold(ctx, id, i.UID, version, cause.Actor, c.store.Now()); err != nil {
 				return nil, err
 			}
 		}

@@ -53,7 +53,7 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 		return response.AffectedKey{KeyID: t.KeyID, Versions: t.Versions, Deleted: true}
 	}
 	key := response.AffectedKey{KeyID: t.KeyID, Name: k.Name, Role: k.Role, Deleted: !k.Deleted.IsZero()}
-	m, marked := k.MarkOf(i.Mark)
+	m, marked := k.MarkOf(i.UID)
 	switch {
 	case m.Unread != "" && k.Latest() < m.Version: // Version is the number that the next one will have
 		key.NoSuccessor = m.Unread
@@ -61,7 +61,7 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 		key.Successor = m.Version
 	}
 	if marked {
-		key.Holder = incident.HolderOf(k, i.Mark)
+		key.Holder = incident.HolderOf(k, i.UID)
 		key.CodeSent = (&refusals.Subject{Key: k, Now: now}).OfAccepted().Sent
 	}
 	var concerned []int
@@ -79,7 +79,7 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 			key.Successor = next.Number // of an ordinary rotation, or of another incident
 		}
 		by := ""
-		if v.StateAt(now) == keyring.StateCompromised && v.Incident != i.Mark {
+		if v.StateAt(now) == keyring.StateCompromised && v.Incident != i.UID {
 			by = incident.IDOf(v.Incident)
 		}
 		endedBy[by] = true

@@ -188,7 +188,7 @@ func (c *call) affectedRole(ctx context.Context, i *incident.Incident) (*affecte
 		return nil, err
 	}
 	for id, other := range open {
-		if other.Role == name && other.Mark != i.Mark && other.Mode != incident.Decide && c.text(fieldMode) != string(incident.Decide) {
+		if other.Role == name && other.UID != i.UID && other.Mode != incident.Decide && c.text(fieldMode) != string(incident.Decide) {
 			c.warn(fmt.Sprintf("incident %q has dealt with the keys of this role at %s. This one also ends the keys that it has made: "+
 				"clients that have just got theirs need another one", id, stamp(other.Started)))
 		}
@@ -228,7 +228,7 @@ func (c *call) targetsNamed(ctx context.Context, i *incident.Incident, names []s
 			return nil, "", badInput("keys, index %d: there is no key of this name; API keys go into tokens", at)
 		}
 		targets = append(targets, incident.Target{KeyID: k.ID})
-		if v, _ := k.Active(); c.text(fieldMode) != string(incident.Decide) && v.Incident != i.Mark {
+		if v, _ := k.Active(); c.text(fieldMode) != string(incident.Decide) && v.Incident != i.UID {
 			c.warnOfReplaced(k, v)
 		}
 	}

@@ -24,7 +24,7 @@ const lately = 24 * time.Hour
 
 // previewIncident answers what an incident would do, and changes nothing.
 func (b *Backend) previewIncident(ctx context.Context, c *call, i *incident.Incident, mode incident.Mode, a *affected) (*logical.Response, error) {
-	i.Mode, i.Mark = mode, i.ID+".preview"
+	i.Mode, i.UID = mode, i.ID+".preview"
 	targets := a.targets
 	if i.Role != "" {
 		ids, more, err := c.store.SomeMembers(ctx, i.Role, maxItems)
@@ -80,7 +80,7 @@ func (c *call) previewKey(ctx context.Context, i *incident.Incident, t incident.
 	if err != nil {
 		return nil, err
 	}
-	m, _ := after.MarkOf(i.Mark)
+	m, _ := after.MarkOf(i.UID)
 	leaked := slices.DeleteFunc(m.Versions, func(number int) bool {
 		v, _ := k.Version(number)
 		return v.StateAt(k.Now(now)) == keyring.StateCompromised

@@ -101,7 +101,7 @@ func (w *cutWorld) incidentsAtTheEnd() {
 		if id := incident.IDOf(mark); slices.Contains(w.memory.Paths("incident/"), "incident/"+id) {
 			w.entry("incident/"+id, i)
 		}
-		if i.Mark != mark {
+		if i.UID != mark {
 			w.t.Errorf("no incident needs %s", path)
 		}
 	}

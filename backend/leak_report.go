@@ -75,7 +75,7 @@ func (b *Backend) dealWithReported(ctx context.Context, c *call, found *foundTar
 			return err
 		}
 		if known != nil {
-			again[known.Mark] = true
+			again[known.UID] = true
 			continue
 		}
 		if byMode[mode] == nil {

@@ -56,7 +56,7 @@ func (c *call) suspects(ctx context.Context) (suspects, error) {
 func (all suspects) leaks(k *keyring.Key, now time.Time) (leaks []keyring.Leak) {
 	for _, s := range all {
 		target, named := incident.TargetOf(s.targets, k.ID)
-		if _, done := k.MarkOf(s.Mark); !done && (named || s.Role == k.Role) {
+		if _, done := k.MarkOf(s.UID); !done && (named || s.Role == k.Role) {
 			leaks = append(leaks, s.Leak(target, now))
 		}
 	}
@@ -84,7 +84,7 @@ func (all suspects) refuse(k, next *keyring.Key, asked int, now time.Time, done 
 	}
 	id := incident.IDOf(mark)
 	remedy := "that incident is about to end it"
-	if slices.ContainsFunc(all, func(s suspect) bool { return s.Mark == mark && s.Mode == incident.Decide }) {
+	if slices.ContainsFunc(all, func(s suspect) bool { return s.UID == mark && s.Mode == incident.Decide }) {
 		remedy = fmt.Sprintf("decide with mode at incidents/%s, or close that with action=close and a reason if it was a false alarm", id)
 	}
 	return badInput("version %d of %s has leaked (incident %s) and cannot be %s: %s", number, k.Label(), id, done, remedy)

@@ -15,7 +15,7 @@ var t0 = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
 // done returns an incident whose work was done at t0, for two keys with a successor each.
 func done() *Incident {
 	return &Incident{
-		ID: "i", Mark: "i.1", Mode: Replace, QuietPeriod: time.Hour, Opened: t0, Started: t0, Finished: t0, AsOf: t0,
+		ID: "i", UID: "i.1", Mode: Replace, QuietPeriod: time.Hour, Opened: t0, Started: t0, Finished: t0, AsOf: t0,
 		Work: Work{Done: 2, Versions: 3, Ends: t0}, Counts: Counts{Clients: 2, Told: 1}, Holders: []Holder{{Name: "acme"}, {Name: "b", Told: true}},
 	}
 }
@@ -119,7 +119,7 @@ func TestAnEntryStaysSmall(t *testing.T) {
 	for _, typed := range []string{"\u00e9", "<"} {
 		long := strings.Repeat("n", 128)
 		i := done()
-		i.ID, i.Mark, i.Role, i.Actor = long, long+".0123456789abcdef", long, strings.Repeat(typed, maxOpener/2)
+		i.ID, i.UID, i.Role, i.Actor = long, long+".0123456789abcdef", long, strings.Repeat(typed, maxOpener/2)
 		i.Reason, i.Reference, i.CloseNote, i.Source, i.URL = strings.Repeat(typed, 128), strings.Repeat(typed, 128), strings.Repeat(typed, 128), strings.Repeat(typed, 128), strings.Repeat("&", 512)
 		i.Holders = nil
 		for range maxHolders {

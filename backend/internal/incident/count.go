@@ -27,16 +27,16 @@ func (r *Register) Count(ctx context.Context, id string, all bool) error {
 	}
 	all = all || i.AsOf.IsZero() && i.Role == "" // a person waits, and there are few keys
 	r.tallies.mu.Lock()
-	t := r.tallies.of(i.Mark)
+	t := r.tallies.of(i.UID)
 	doubts, complete, at := slices.Collect(maps.Keys(t.doubts)), t.complete, t.cursor
 	r.tallies.mu.Unlock()
 	for _, keyID := range doubts {
-		if err := r.countKey(ctx, i.Mark, keyID); err != nil {
+		if err := r.countKey(ctx, i.UID, keyID); err != nil {
 			return err
 		}
 	}
 	wait := r.Throttle()
-	for all && (!complete || r.tallies.listsFew(i.Mark)) {
+	for all && (!complete || r.tallies.listsFew(i.UID)) {
 		some, err := r.next(ctx, i, at)
 		if err != nil {
 			return err
@@ -46,7 +46,7 @@ func (r *Register) Count(ctx context.Context, id string, all bool) error {
 				wait(ctx)
 			}
 			if err = r.takeOver(ctx, i, keyID); err == nil {
-				err = r.countKey(ctx, i.Mark, keyID)
+				err = r.countKey(ctx, i.UID, keyID)
 			}
 			if err != nil {
 				return err
@@ -69,7 +69,7 @@ func (r *Register) Count(ctx context.Context, id string, all bool) error {
 const pauseAfter = 16
 
 // countKey counts one key, unless it is counted and there are no doubts about it.
-func (r *Register) countKey(ctx context.Context, mark, keyID string) error {
+func (r *Register) countKey(ctx context.Context, uid, keyID string) error {
 	defer r.store.LockKey(keyID)() // so that no commit comes in between
 	k, err := r.store.KeyInPassing(ctx, keyID)
 	damaged := errors.Is(err, store.ErrDamaged)
@@ -78,9 +78,9 @@ func (r *Register) countKey(ctx context.Context, mark, keyID string) error {
 	}
 	r.tallies.mu.Lock()
 	defer r.tallies.mu.Unlock()
-	t := r.tallies.of(mark)
+	t := r.tallies.of(uid)
 	before, doubted := t.doubts[keyID]
-	after := stand(k, mark)
+	after := stand(k, uid)
 	if !doubted && t.has(keyID) {
 		if damaged {
 			return nil
@@ -90,7 +90,7 @@ func (r *Register) countKey(ctx context.Context, mark, keyID string) error {
 	if damaged { // for all that is known, its client waits
 		after.Clients = 1
 	}
-	t.count(keyID, k, mark, before, after)
+	t.count(keyID, k, uid, before, after)
 	if !after.end().Equal(before.end()) { // in a commit that Committed could not count
 		t.position = r.store.Feed().Position()
 	}
@@ -113,20 +113,20 @@ func (r *Register) takeOver(ctx context.Context, i *Incident, keyID string) erro
 	if k == nil || err != nil {
 		return nil //nolint:nilerr // countKey returns the error
 	}
-	m, _ := k.MarkOf(i.Mark)
-	if s := stand(k, i.Mark); s.Clients == 0 || s.Told > 0 {
+	m, _ := k.MarkOf(i.UID)
+	if s := stand(k, i.UID); s.Clients == 0 || s.Told > 0 {
 		return nil
 	}
 	const places = 1 << 15 // in a page
 	var page struct {
 		Told []byte `json:"told"`
 	}
-	if _, err := r.parts.In(i.Mark).Get(ctx, fmt.Sprintf("page-%d", m.Place/places), &page); err != nil {
+	if _, err := r.parts.In(i.UID).Get(ctx, fmt.Sprintf("page-%d", m.Place/places), &page); err != nil {
 		return err
 	}
 	if at := m.Place % places / 8; at < len(page.Told) && page.Told[at]&(1<<(m.Place%8)) != 0 {
 		active, _ := k.Active()
-		return r.Keeper.NoteTold(ctx, keyID, i.Mark, active.Number, "", time.Time{})
+		return r.Keeper.NoteTold(ctx, keyID, i.UID, active.Number, "", time.Time{})
 	}
 	return nil
 }

@@ -43,12 +43,12 @@ type standing struct {
 	secondary time.Time
 }
 
-// stand returns how a key stands in the incident with this mark. k may be nil.
-func stand(k *keyring.Key, mark string) (s standing) {
+// stand returns how a key stands in the incident with this UID. k may be nil.
+func stand(k *keyring.Key, uid string) (s standing) {
 	if k == nil {
 		return s
 	}
-	m, marked := k.MarkOf(mark)
+	m, marked := k.MarkOf(uid)
 	if !marked {
 		return s
 	}
@@ -102,10 +102,10 @@ func stand(k *keyring.Key, mark string) (s standing) {
 	return s
 }
 
-// HolderOf returns how the client of a key stands that the incident with this mark has changed: none if
+// HolderOf returns how the client of a key stands that the incident with this UID has changed: none if
 // it needs no new key, waiting, told by a person, fetched or adopted.
-func HolderOf(k *keyring.Key, mark string) string {
-	switch s := stand(k, mark); {
+func HolderOf(k *keyring.Key, uid string) string {
+	switch s := stand(k, uid); {
 	case s.Clients == 0:
 		return "none"
 	case s.Adopted > 0:
@@ -169,18 +169,18 @@ type tally struct {
 	known bool
 }
 
-// tallies has a tally for each incident that is not closed, by its mark.
+// tallies has a tally for each incident that is not closed, by its UID.
 type tallies struct {
 	mu     sync.Mutex
 	byMark map[string]*tally
 }
 
 // of returns a tally, and makes it if there is none. The caller holds mu.
-func (all *tallies) of(mark string) *tally {
-	t := all.byMark[mark]
+func (all *tallies) of(uid string) *tally {
+	t := all.byMark[uid]
 	if t == nil {
 		t = &tally{ends: map[int64]int{}, doubts: map[string]standing{}}
-		all.byMark[mark] = t
+		all.byMark[uid] = t
 	}
 	return t
 }
@@ -190,7 +190,7 @@ func (all *tallies) of(mark string) *tally {
 func (all *tallies) begin(i *Incident, opened bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if t := all.of(i.Mark); !t.known {
+	if t := all.of(i.UID); !t.known {
 		t.known, t.role, t.complete, t.changed = true, i.Role, opened || i.Mode == Decide, i.Work.Changed
 		t.tried.join(i.Tried)
 		t.reports += i.Reports
@@ -201,19 +201,19 @@ func (all *tallies) begin(i *Incident, opened bool) {
 }
 
 // complete reports whether all keys of an incident are counted, without doubts.
-func (all *tallies) complete(mark string) bool {
+func (all *tallies) complete(uid string) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	t := all.of(mark)
+	t := all.of(uid)
 	return t.complete && len(t.doubts) == 0
 }
 
 // endTriedBy sets the time of the last use to now if it is later: the wall clock was ahead then, and
 // the quiet period would wait until it gets there again.
-func (all *tallies) endTriedBy(mark string, now time.Time) {
+func (all *tallies) endTriedBy(uid string, now time.Time) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	t := all.of(mark)
+	t := all.of(uid)
 	t.tried.Time = clock.NoLater(t.tried.Time, now)
 }
 
@@ -225,18 +225,18 @@ func (all *tallies) dropUnknown() {
 }
 
 // drop forgets the tally of a closed incident.
-func (all *tallies) drop(mark string) {
+func (all *tallies) drop(uid string) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	delete(all.byMark, mark)
+	delete(all.byMark, uid)
 }
 
 // listsFew reports whether holders names too few of those who wait for the same, and lacks some who had no
 // room in it.
-func (all *tallies) listsFew(mark string) bool {
+func (all *tallies) listsFew(uid string) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	t := all.of(mark)
+	t := all.of(uid)
 	untold, unmade := 0, 0
 	for _, h := range t.holders {
 		if !h.Told {
@@ -264,7 +264,7 @@ func (t *tally) has(keyID string) bool {
 }
 
 // count puts the standing after of a key in the place of before.
-func (t *tally) count(keyID string, k *keyring.Key, mark string, before, after standing) {
+func (t *tally) count(keyID string, k *keyring.Key, uid string, before, after standing) {
 	delete(t.doubts, keyID)
 	t.replace(&before, &after)
 	t.moveEnd(&before, &after)
@@ -278,7 +278,7 @@ func (t *tally) count(keyID string, k *keyring.Key, mark string, before, after s
 	h := Holder{KeyID: keyID, Name: keyID, Told: after.Told > 0}
 	if k != nil {
 		h.Name = k.NameOrID()
-		m, _ := k.MarkOf(mark)
+		m, _ := k.MarkOf(uid)
 		if after.Unmade > 0 {
 			h.Unmade = shorten(m.Unread, maxFault)
 		}
@@ -350,7 +350,7 @@ func (r *Records) current(i *Incident) *Incident {
 	r.tallies.mu.Lock()
 	defer r.tallies.mu.Unlock()
 	now := *i
-	t := r.tallies.byMark[i.Mark]
+	t := r.tallies.byMark[i.UID]
 	if t == nil {
 		return &now
 	}
@@ -372,10 +372,10 @@ func (r *Records) current(i *Incident) *Incident {
 
 // position returns where the feed of changes was after the last affected version got its end, zero
 // if this process has changed none.
-func (r *Records) position(mark string) feed.Position {
+func (r *Records) position(uid string) feed.Position {
 	r.tallies.mu.Lock()
 	defer r.tallies.mu.Unlock()
-	if t := r.tallies.byMark[mark]; t != nil {
+	if t := r.tallies.byMark[uid]; t != nil {
 		return t.position
 	}
 	return feed.Position{}

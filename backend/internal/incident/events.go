@@ -44,7 +44,7 @@ func message(i *Incident, kind string, seq uint64, at time.Time) webhook.Event {
 			data[field] = text
 		}
 	}
-	return webhook.Event{Stream: "incident-" + strings.TrimPrefix(i.Mark, i.ID+"."), Seq: seq, Type: kind, Time: at, Data: data}
+	return webhook.Event{Stream: "incident-" + strings.TrimPrefix(i.UID, i.ID+"."), Seq: seq, Type: kind, Time: at, Data: data}
 }
 
 // announcement returns the fields with which Vault's bus gets that event.

@@ -76,9 +76,9 @@ const (
 type Incident struct {
 	Schema int    `json:"schema"`
 	ID     string `json:"id"`
-	// Mark is the ID with a part that is new for each incident. Keys and versions are marked
+	// UID is the ID with a part that is new for each incident. Keys and versions are marked
 	// with it, so that a later incident with the same ID is not taken for this one.
-	Mark string `json:"mark"`
+	UID string `json:"mark"`
 
 	Mode      Mode   `json:"mode"`
 	Reason    string `json:"reason,omitempty"`
@@ -166,7 +166,7 @@ type Work struct {
 	OldFailed  int `json:"failed,omitempty"`
 	Lost       int `json:"lost,omitempty"`
 	// Complete is set if the work goes through the keys again after it has ended all leaked
-	// versions. A key without the mark of the incident was then made since.
+	// versions. A key without the UID of the incident was then made since.
 	Complete bool `json:"complete,omitempty"`
 	// Failures describe the first of the failed keys.
 	Failures []Failure `json:"failures,omitempty"`
@@ -246,7 +246,7 @@ func (i *Incident) UnmarshalJSON(data []byte) error {
 	if w := &i.Work; i.AsOf.IsZero() {
 		i.Counts = Counts{Clients: w.OldClients, Unmade: w.OldUnmade, Made: max(0, w.OldClients-w.OldUnmade-w.Lost)}
 	}
-	if i.ID == "" || IDOf(i.Mark) != i.ID || !slices.Contains(Modes, i.Mode) {
+	if i.ID == "" || IDOf(i.UID) != i.ID || !slices.Contains(Modes, i.Mode) {
 		return errors.New("the incident does not say what it is about")
 	}
 	return nil
@@ -274,8 +274,8 @@ func (i *Incident) encode() (json.RawMessage, error) {
 	}
 }
 
-// IDOf returns the id of the incident with this mark, or "" if it is no mark of one.
-func IDOf(mark string) string { return mark[:max(0, strings.LastIndexByte(mark, '.'))] }
+// IDOf returns the id of the incident with this UID, or "" if it is no UID of one.
+func IDOf(uid string) string { return uid[:max(0, strings.LastIndexByte(uid, '.'))] }
 
 // State returns how far the incident is.
 func (i *Incident) State() State {
@@ -333,7 +333,7 @@ func (i *Incident) equal(other *Incident) bool {
 // decision at now would be about.
 func (i *Incident) Leak(t Target, now time.Time) keyring.Leak {
 	l := keyring.Leak{
-		Incident: i.Mark, Versions: t.Versions, Digests: t.Digests, Opened: i.Opened, Since: i.Started, Clock: now,
+		Incident: i.UID, Versions: t.Versions, Digests: t.Digests, Opened: i.Opened, Since: i.Started, Clock: now,
 		Named: i.Role == "", Complete: i.Work.Complete,
 	}
 	if l.Since.IsZero() {

@@ -153,11 +153,11 @@ func (r *Records) Get(ctx context.Context, id string) (*Incident, error) {
 	return i, nil
 }
 
-// Over reports whether the incident with this mark is known to be closed, or gone. It
+// Over reports whether the incident with this UID is known to be closed, or gone. It
 // touches no storage.
-func (r *Records) Over(mark string) bool {
+func (r *Records) Over(uid string) bool {
 	r.mu.Lock()
-	rec, listed := r.records[IDOf(mark)], r.listed
+	rec, listed := r.records[IDOf(uid)], r.listed
 	r.mu.Unlock()
 	if rec == nil {
 		return listed
@@ -166,7 +166,7 @@ func (r *Records) Over(mark string) bool {
 		return false // somebody works on it
 	}
 	defer rec.mu.Unlock()
-	return rec.now != nil && rec.now.Mark != mark
+	return rec.now != nil && rec.now.UID != uid
 }
 
 // all returns the ids of the incidents that are not closed. It reads storage once.

@@ -77,7 +77,7 @@ func (r *Register) Open(ctx context.Context, i Incident, targets []Target) (*Inc
 	if _, err := io.ReadFull(r.Keeper.Rand, unique); err != nil {
 		return nil, fmt.Errorf("make the mark of an incident: %w", err)
 	}
-	i.Schema, i.Mark, i.Keys = schema, i.ID+"."+hex.EncodeToString(unique), len(targets)
+	i.Schema, i.UID, i.Keys = schema, i.ID+"."+hex.EncodeToString(unique), len(targets)
 	i.Unqueued = []string{EventOpened}
 	rec := r.lock(i.ID)
 	defer rec.mu.Unlock()
@@ -99,7 +99,7 @@ func (r *Register) Open(ctx context.Context, i Incident, targets []Target) (*Inc
 	err := r.store.MarkIncidents(ctx)
 	if err == nil && len(targets) > 0 {
 		// Written first: without the incident nobody asks for them, see dropOrphans.
-		err = r.parts.In(i.Mark).Put(ctx, targetsPart, targetList{Schema: schema, Targets: targets})
+		err = r.parts.In(i.UID).Put(ctx, targetsPart, targetList{Schema: schema, Targets: targets})
 	}
 	if err != nil {
 		r.forget(i.ID, rec)
@@ -134,7 +134,7 @@ func (r *Register) List(ctx context.Context) ([]string, error) {
 
 // Check returns the checklist of an incident, which Get or Change has just returned.
 func (r *Register) Check(i *Incident) []Check {
-	return i.Checklist(r.store.Now(), r.Verifiers(r.position(i.Mark)))
+	return i.Checklist(r.store.Now(), r.Verifiers(r.position(i.UID)))
 }
 
 // Close closes an incident and keeps it as evidence. change gets a copy of it, in which it
@@ -174,27 +174,27 @@ func (r *Register) Close(ctx context.Context, id string, change func(*Incident, 
 		return nil, err
 	}
 	r.stopWorker(id)
-	r.tallies.drop(after.Mark)
-	r.dropParts(ctx, after.Mark)
+	r.tallies.drop(after.UID)
+	r.dropParts(ctx, after.UID)
 	return after, nil
 }
 
 // Delete removes a closed incident. It is no error if it does not exist.
 func (r *Register) Delete(ctx context.Context, i *Incident) error {
-	r.dropParts(ctx, i.Mark)
+	r.dropParts(ctx, i.UID)
 	return r.closed.Delete(ctx, i.ID)
 }
 
 // dropParts removes the targets and pages of an incident. After a failure some of them remain,
 // but nobody reads them.
-func (r *Register) dropParts(ctx context.Context, mark string) {
-	folder := r.parts.In(mark)
+func (r *Register) dropParts(ctx context.Context, uid string) {
+	folder := r.parts.In(uid)
 	names, err := folder.List(ctx)
 	for _, name := range names {
 		err = errors.Join(err, folder.Delete(ctx, name))
 	}
 	if err != nil {
-		r.Logger.Warn("details of an incident could not be removed from storage; they do no harm", "incident", IDOf(mark), "error", err)
+		r.Logger.Warn("details of an incident could not be removed from storage; they do no harm", "incident", IDOf(uid), "error", err)
 	}
 }
 

@@ -35,7 +35,7 @@ func (r *Register) Targets(ctx context.Context, i *Incident) ([]Target, error) {
 		return nil, nil
 	}
 	var list targetList
-	found, err := r.parts.In(i.Mark).Get(ctx, targetsPart, &list)
+	found, err := r.parts.In(i.UID).Get(ctx, targetsPart, &list)
 	if err != nil {
 		return nil, fmt.Errorf("read the keys of incident %q: %w", i.ID, err)
 	}
@@ -79,20 +79,20 @@ func (r *Register) ReportedAgain(ctx context.Context, marks map[string]bool) err
 	}
 	open, err := r.Unclosed(ctx)
 	for _, i := range open {
-		if i.Reports > 0 && marks[i.Mark] {
+		if i.Reports > 0 && marks[i.UID] {
 			r.tallies.mu.Lock()
-			r.tallies.of(i.Mark).reports++
+			r.tallies.of(i.UID).reports++
 			r.tallies.mu.Unlock()
 		}
 	}
 	return err
 }
 
-// NoteReport adds a line to the timeline of the incident with this mark, unless that came from a report
+// NoteReport adds a line to the timeline of the incident with this UID, unless that came from a report
 // and counts them. Anybody can repeat a report, so each text is added once.
-func (r *Register) NoteReport(ctx context.Context, mark, actor, text string) error {
-	_, err := r.Change(ctx, IDOf(mark), func(i *Incident) error {
-		if i.Mark != mark || i.Reports > 0 || i.Timeline.Dropped > 0 || slices.ContainsFunc(i.Timeline.Lines, func(l Line) bool { return l.Text == text }) {
+func (r *Register) NoteReport(ctx context.Context, uid, actor, text string) error {
+	_, err := r.Change(ctx, IDOf(uid), func(i *Incident) error {
+		if i.UID != uid || i.Reports > 0 || i.Timeline.Dropped > 0 || slices.ContainsFunc(i.Timeline.Lines, func(l Line) bool { return l.Text == text }) {
 			return ErrNone
 		}
 		i.Timeline.Add(r.store.Now(), actor, text)

@@ -34,7 +34,7 @@ func (r *Register) Tick(ctx context.Context) error {
 			if err := r.tend(ctx, rec); err != nil {
 				return err
 			}
-			goesOn = rec.now.State() == Working || !r.tallies.complete(rec.now.Mark) || r.tallies.listsFew(rec.now.Mark)
+			goesOn = rec.now.State() == Working || !r.tallies.complete(rec.now.UID) || r.tallies.listsFew(rec.now.UID)
 			return nil
 		})
 		switch {
@@ -62,7 +62,7 @@ func (r *Register) Resume(ctx context.Context) error {
 	}
 	open, err := r.Unclosed(ctx)
 	for id, i := range open {
-		if i.State() == Working && (i.Mode != Rotate || r.store.Wall.Trusted()) || i.State() != Working && !r.tallies.complete(i.Mark) {
+		if i.State() == Working && (i.Mode != Rotate || r.store.Wall.Trusted()) || i.State() != Working && !r.tallies.complete(i.UID) {
 			r.Start(id)
 		}
 	}
@@ -87,9 +87,9 @@ func (r *Register) Sweep(ctx context.Context) error {
 // new, and sends its unqueued events. The caller holds the lock of rec.
 func (r *Register) tend(ctx context.Context, rec *record) error {
 	now := r.store.Now()
-	r.tallies.endTriedBy(rec.now.Mark, now)
+	r.tallies.endTriedBy(rec.now.UID, now)
 	next := r.current(rec.now).clone()
-	if r.tallies.complete(next.Mark) {
+	if r.tallies.complete(next.UID) {
 		next.notePassed(now, r.Check(next))
 	}
 	err := r.sendUnqueued(ctx, next)
@@ -185,9 +185,9 @@ func (r *Register) dropOrphans(ctx context.Context) error {
 		return err
 	}
 	for _, folder := range folders {
-		mark, orphan := strings.TrimSuffix(folder, "/"), false
+		uid, orphan := strings.TrimSuffix(folder, "/"), false
 		// Who opens an incident holds its lock from before its parts are stored.
-		err := r.with(ctx, IDOf(mark), func(rec *record) error { orphan = rec.now.Mark != mark; return nil })
+		err := r.with(ctx, IDOf(uid), func(rec *record) error { orphan = rec.now.UID != uid; return nil })
 		switch {
 		case errors.Is(err, ErrNone):
 			orphan = true
@@ -195,7 +195,7 @@ func (r *Register) dropOrphans(ctx context.Context) error {
 			return err
 		}
 		if orphan {
-			r.dropParts(ctx, mark)
+			r.dropParts(ctx, uid)
 		}
 	}
 	return nil

@@ -63,7 +63,7 @@ func (r *Records) Extended(ctx context.Context, k *keyring.Key, v *keyring.Versi
 		}
 		id := IDOf(m.ID)
 		_, err := r.Change(ctx, id, func(i *Incident) error {
-			if i.Mark != m.ID {
+			if i.UID != m.ID {
 				return ErrNone
 			}
 			i.Work.Ends = clock.Later(i.Work.Ends, v.AcceptedUntil)

@@ -97,7 +97,7 @@ func (r *Register) do(ctx context.Context, i *Incident, ids []string) (*Work, er
 		case err != nil:
 			return err
 		default:
-			if m, marked := k.MarkOf(i.Mark); marked {
+			if m, marked := k.MarkOf(i.UID); marked {
 				result.Done++
 				result.Versions += m.Retired
 			}
@@ -118,7 +118,7 @@ func (w *Work) fail(f Failure) {
 func (r *Register) add(ctx context.Context, from *Incident, done *Work, last bool) error {
 	_, err := r.Change(ctx, from.ID, func(i *Incident) error {
 		w := &i.Work
-		if i.Mark != from.Mark || w.cursor != from.Work.cursor {
+		if i.UID != from.UID || w.cursor != from.Work.cursor {
 			return errBegunAnew
 		}
 		w.cursor = done.cursor
@@ -128,7 +128,7 @@ func (r *Register) add(ctx context.Context, from *Incident, done *Work, last boo
 		for _, f := range done.Failures {
 			w.fail(f)
 		}
-		if !r.tallies.complete(i.Mark) {
+		if !r.tallies.complete(i.UID) {
 			i.AsOf = time.Time{} // the work has changed what was counted before the last start
 		}
 		if last {

@@ -19,8 +19,8 @@ type Advice struct {
 	// Help is what helps, and Period the overlap_period for Extend.
 	Help   Help
 	Period time.Duration
-	// Mark is that of the incident that names the version, or a newer one, as leaked.
-	Mark string
+	// IncidentUID is that of the incident that names the version, or a newer one, as leaked.
+	IncidentUID string
 	// Sent is when a claim code was made that is not used yet. Another HandOver would make it useless.
 	Sent time.Time
 }
@@ -32,8 +32,8 @@ func (s *Subject) advise(v *Verdict, known facts) {
 		v.Advice = Advice{Cause: cause, Attention: attention(cause, known), Help: help}
 		s.decide(v, field)
 		// Lifting the limit would let a leaked version in.
-		if mark, tainted := s.Suspects.Tainted(s.Key, &version); tainted && version.AcceptedAt(s.Key.Now(s.Now)) {
-			v.Help, v.Mark = Investigate, mark
+		if uid, tainted := s.Suspects.Tainted(s.Key, &version); tainted && version.AcceptedAt(s.Key.Now(s.Now)) {
+			v.Help, v.IncidentUID = Investigate, uid
 		}
 	}
 	switch ofVersion := slices.Equal(v.By, []string{ByVersion}); {
@@ -62,8 +62,8 @@ func (s *Subject) advise(v *Verdict, known facts) {
 func (s *Subject) forVersion(number int, urgency func(Cause) Attention) Advice {
 	v, _ := s.Key.Version(number)
 	a := Advice{Cause: Ended}
-	if mark, tainted := s.Suspects.Tainted(s.Key, &v); tainted {
-		a.Cause, a.Mark = Leaked, mark
+	if uid, tainted := s.Suspects.Tainted(s.Key, &v); tainted {
+		a.Cause, a.IncidentUID = Leaked, uid
 	} else if v.Lapsed() {
 		a.Cause = Lapsed
 	}
@@ -89,14 +89,14 @@ func (s *Subject) forVersion(number int, urgency func(Cause) Attention) Advice {
 // deliver returns a with the help that gets a client a current version: one that is beyond doubt.
 func (s *Subject) deliver(a Advice) Advice {
 	current, has := s.current()
-	mark, leaked := s.Suspects.Leaked(&current)
+	uid, leaked := s.Suspects.Leaked(&current)
 	switch {
 	case s.isLeftWithout():
 		a.Cause, a.Attention, a.Help = Closed, Known, Rotate
 	case !has:
 		a.Help = Rotate
 	case leaked:
-		a.Help, a.Mark = Investigate, mark
+		a.Help, a.IncidentUID = Investigate, uid
 	case s.doubt().Cause != "":
 		a.Help = Investigate
 	default:
