@@ -11,7 +11,7 @@
 // do once a minute. Data take these ways:
 //
 //   - a change of a key: route, lifecycle.Keeper, store
-//   - a use: route, sightings, usage.Tracker; once a minute from there to the usage.Store
+//   - a use: route, useEvents, usage.Tracker; once a minute from there to the usage.Store
 //   - an event: stored with its key; soon after that lifecycle.Keeper, outbox, webhook
 //
 // The rules are in the internal packages: keyring (the versions of one key), rollover (how

@@ -54,11 +54,11 @@ type engine struct {
 	claims *claim.Codes
 	outbox *webhook.Outbox
 
-	// sightings has what requests have noticed about keys, until sightingWriter has written it
+	// useEvents has what requests have noticed about keys, until historyWriter has written it
 	// into the histories of the keys.
-	sightings      *sightings
-	sightingWriter *sightingWriter
-	search         *anomaly.Search
+	useEvents     *useEvents
+	historyWriter *historyWriter
+	search        *anomaly.Search
 
 	ticker *jobs.Ticker
 	bulk   *jobs.Bulk
@@ -137,8 +137,8 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 	tracker, incidents := usage.New(b.clock.Now()), incident.NewRecords(s)
 	detector := anomaly.New(b.clock.Now())
 	search := anomaly.NewSearch(detector)
-	seen := &sightings{
-		tracker: tracker, detector: detector, tried: incidents.Tried, writable: writable, queue: worker.NewQueue[sighting](workers.sightings, maxSightings),
+	seen := &useEvents{
+		tracker: tracker, detector: detector, tried: incidents.Tried, writable: writable, queue: worker.NewQueue[useEvent](workers.history, maxUseEvents),
 	}
 	uses := usage.NewStore(tracker, s.UsagePages(), s.FirstUses(), b.clock, logger, func(o *usage.Options) {
 		o.Reports, o.Deleted, o.KeepUnrecorded = reports, deletedIn(s), true
@@ -175,9 +175,9 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 	return &engine{
 		logger: logger, store: s, keeper: keeper, tracker: tracker, uses: uses, watch: watch, evidence: ended, refusals: refusals.New(b.clock.Now()),
 		verifiers: polls, reports: reports,
-		hooks: hooks, claims: claims, outbox: box, sightings: seen, search: search,
-		sightingWriter: &sightingWriter{store: s, keeper: keeper, uses: uses, watch: watch, sightings: seen},
-		ticker:         jobs.NewTicker(keeper, logger, b.metrics.Ticked), bulk: jobs.NewBulk(underWay, keeper, logger), incidents: register,
+		hooks: hooks, claims: claims, outbox: box, useEvents: seen, search: search,
+		historyWriter: &historyWriter{store: s, keeper: keeper, uses: uses, watch: watch, events: seen},
+		ticker:        jobs.NewTicker(keeper, logger, b.metrics.Ticked), bulk: jobs.NewBulk(underWay, keeper, logger), incidents: register,
 		unknownIDs: newSet[string](maxUnknownIDs), reusedClaims: newSet[string](maxReusedClaims),
 		atHome: home, writable: writable, running: running, workers: workers, fence: inCharge,
 	}, nil
@@ -229,18 +229,18 @@ func evidenceRetention(s *store.Store) func(ctx context.Context) (time.Duration,
 }
 
 // backgroundWorkers do the work for which no request waits.
-type backgroundWorkers struct{ tick, bulk, refile, sightings, events, bus *worker.Worker }
+type backgroundWorkers struct{ tick, bulk, refile, history, events, bus *worker.Worker }
 
 func newWorkers(logger hclog.Logger) *backgroundWorkers {
 	return &backgroundWorkers{
 		tick: worker.New("tick", logger), bulk: worker.New("jobs", logger),
-		refile: worker.New("refile", logger), sightings: worker.New("sightings", logger), events: worker.New("events", logger),
+		refile: worker.New("refile", logger), history: worker.New("sightings", logger), events: worker.New("events", logger),
 		bus: worker.New("event bus", logger),
 	}
 }
 
 func (w *backgroundWorkers) all() []*worker.Worker {
-	return []*worker.Worker{w.tick, w.bulk, w.sightings, w.events, w.bus, w.refile}
+	return []*worker.Worker{w.tick, w.bulk, w.history, w.events, w.bus, w.refile}
 }
 
 // start starts the workers. It wakes none: the first call of periodic does, within a minute. So
@@ -249,7 +249,7 @@ func (e *engine) start() {
 	e.workers.tick.Start(e.tick)
 	e.workers.bulk.Start(e.runJobs)
 	e.workers.refile.Start(e.keeper.RefileLost)
-	e.workers.sightings.Start(e.sightingWriter.run)
+	e.workers.history.Start(e.historyWriter.run)
 	e.workers.events.Start(e.keeper.CopyEvents)
 	e.workers.bus.Start(e.outbox.Announce)
 	e.hooks.Start()

@@ -70,7 +70,7 @@ func (b *Backend) find(ctx context.Context, c *call, presented string, digest to
 		}
 		if k != nil && k.Deleted.IsZero() && !c.silent {
 			now := b.clock.Now()
-			c.sightings.wrongSecret(now, k.ID)
+			c.useEvents.wrongSecret(now, k.ID)
 			c.noteRefused(k, refusals.Refusal{Code: record.CodeNotFound, Count: 1, Last: now})
 		}
 	}

@@ -110,7 +110,7 @@ func newMountOn(t tester, memory *storetest.Memory, storage logical.Storage, c *
 	return m
 }
 
-// quiet stops the background workers that write sightings and deliver events. A test runs
+// quiet stops the background workers that write use events and deliver events. A test runs
 // them with tell when it needs them.
 func (m *mount) quiet() {
 	if e := m.opened(); e != nil && e.writable {
@@ -121,12 +121,12 @@ func (m *mount) quiet() {
 // tellOnce runs these workers once: one writes what verifications have noticed into the
 // histories of the keys, the other delivers events.
 func (e *engine) tellOnce(ctx context.Context) error {
-	return errors.Join(e.sightingWriter.run(ctx), e.keeper.CopyEvents(ctx), e.outbox.Announce(ctx))
+	return errors.Join(e.historyWriter.run(ctx), e.keeper.CopyEvents(ctx), e.outbox.Announce(ctx))
 }
 
 // stopTelling stops the two workers of tellOnce.
 func (e *engine) stopTelling() {
-	e.workers.sightings.Stop(clock.System().After)
+	e.workers.history.Stop(clock.System().After)
 	e.workers.events.Stop(clock.System().After)
 	e.workers.bus.Stop(clock.System().After)
 }

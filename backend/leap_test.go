@@ -31,7 +31,7 @@ func TestAClockThatIsAheadForAMomentEndsNoOverlap(t *testing.T) {
 			}
 		},
 		"something is unusual": func(m *mount, _, _, _ string) {
-			m.engineNow().sightings.found(&anomaly.Finding{Kind: anomaly.UnusualRate, KeyID: m.keyID("acme"), Version: 1})
+			m.engineNow().useEvents.found(&anomaly.Finding{Kind: anomaly.UnusualRate, KeyID: m.keyID("acme"), Version: 1})
 		},
 	} {
 		for _, ticks := range []int{0, 2} {

@@ -88,7 +88,7 @@ func TestAPanicHoldsUpNoOtherSighting(t *testing.T) {
 	if err := e.tellOnce(t.Context()); !errors.Is(err, panics.Err) {
 		t.Errorf("the run says %v", err)
 	}
-	e.sightings.queued.Range(func(id, _ any) bool {
+	e.useEvents.queued.Range(func(id, _ any) bool {
 		t.Errorf("%v counts as queued", id)
 		return true
 	})

@@ -310,7 +310,7 @@ func keyIdentity(k *keyring.Key, now time.Time) response.Identity {
 // says whether a client needs help: the most urgent one, and of those the one that was refused last.
 func (c *call) refusalsByCode(s *refusals.Subject, judged []refusals.Verdict) map[string]response.Refusal {
 	counted := usage.Refusals(s.Use)
-	if n, last := c.sightings.detector.WrongSecrets(s.Key.ID); n > 0 {
+	if n, last := c.useEvents.detector.WrongSecrets(s.Key.ID); n > 0 {
 		counted[record.CodeNotFound] = usage.RefusalCount{Count: n, Last: last}
 	}
 	all := map[string]response.Refusal{}

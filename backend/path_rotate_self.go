@@ -185,7 +185,7 @@ func (b *Backend) holderOf(ctx context.Context, c *call) (*holder, error) {
 		return nil, errNotHeld
 	case h.verdict.Code != record.CodeValid:
 		if v, _ := h.key.Version(h.verdict.Version); hasEnded(h.key, h.verdict.Code, now) {
-			c.sightings.refused(now, now, h.key, &v, h.verdict.Code, usage.SourceName("", c.req.Path), []record.Network{c.networkOf(h.addresses[len(h.addresses)-1])}, 1)
+			c.useEvents.refused(now, now, h.key, &v, h.verdict.Code, usage.SourceName("", c.req.Path), []record.Network{c.networkOf(h.addresses[len(h.addresses)-1])}, 1)
 		}
 		b.count("verifications", h.key.Role, string(h.verdict.Code), 1)
 		return nil, h.refusal(ctx, c, now)
@@ -227,7 +227,7 @@ func (b *Backend) rotateSelf(ctx context.Context, c *call) (*logical.Response, e
 		return nil, errNotHeld
 	}
 	if result.Version != h.verdict.Version {
-		c.sightings.addOnce(sighting{keyID: h.key.ID, version: h.verdict.Version, kind: sawExchange, network: network})
+		c.useEvents.addOnce(useEvent{keyID: h.key.ID, version: h.verdict.Version, kind: sawExchange, network: network})
 	}
 	v, _ := result.Key.Version(result.Version)
 	overlap := result.Role.OverlapPeriod

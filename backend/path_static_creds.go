@@ -71,7 +71,7 @@ func (b *Backend) readStaticCreds(ctx context.Context, c *call) (*logical.Respon
 		return nil, missing("the plaintext of version %d of key %q is not stored: it was imported by its "+
 			"hash, or its role is not retrievable, or a rollback was forced", active.Number, k.Name)
 	}
-	c.sightings.given(k, &active)
+	c.useEvents.given(k, &active)
 	data := map[string]any{
 		fieldAPIKey: apiKey, fieldKeyID: k.ID, fieldVersion: active.Number,
 		"ttl":               seconds(refreshIn(r, r.NextChange(k, now), now)),

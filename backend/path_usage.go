@@ -225,14 +225,14 @@ func (b *Backend) reportUsage(ctx context.Context, c *call) (*logical.Response, 
 		for _, e := range entries {
 			if e.count > 0 {
 				c.verifiers.Used(at, usage.LabelOf(e.source))
-				c.sightings.queueFirstUse(e.key, e.version.Number)
+				c.useEvents.queueFirstUse(e.key, e.version.Number)
 			}
 			if e.refused > 0 {
 				c.noteRefused(e.key, refusals.Refusal{Code: e.reason(), Version: e.version.Number, Source: e.source, Count: e.refused, Last: e.lastUsed})
 			}
 			if code := e.ended(); code != "" {
 				b.count("reported_refusals", e.key.Role, string(code), int(e.refused)) //nolint:gosec // a report cannot hold more
-				c.sightings.refused(now, e.lastUsed, e.key, &e.version, code, e.source, e.refusedFrom, e.refused)
+				c.useEvents.refused(now, e.lastUsed, e.key, &e.version, code, e.source, e.refusedFrom, e.refused)
 			}
 		}
 	}

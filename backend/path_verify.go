@@ -269,7 +269,7 @@ func (c *call) countVerdict(k *keyring.Key, verdict record.Verdict, q record.Que
 	if !countsUse {
 		return
 	}
-	if first := c.sightings.countVerified(now, k, verdict, source, c.networkOf(q.SourceIP)); first != nil {
+	if first := c.useEvents.countVerified(now, k, verdict, source, c.networkOf(q.SourceIP)); first != nil {
 		c.firsts = append(c.firsts, first)
 	}
 	if verdict.Code != record.CodeValid {

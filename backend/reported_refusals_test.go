@@ -256,12 +256,12 @@ func TestAFindingAboutADamagedKeyIsNotToldForEver(t *testing.T) {
 	m.damage("acme", "{")
 	m = m.reopen()
 	e := m.engineNow()
-	e.sightings.found(&anomaly.Finding{Kind: anomaly.EndedVersionUse, KeyID: id, Version: 1})
+	e.useEvents.found(&anomaly.Finding{Kind: anomaly.EndedVersionUse, KeyID: id, Version: 1})
 	if err := e.tellOnce(t.Context()); !errors.Is(err, store.ErrDamaged) {
 		t.Errorf("it is told with %v", err)
 	}
-	if err := e.tellOnce(t.Context()); err != nil || len(e.sightings.queue.Items()) > 0 {
-		t.Errorf("it is tried again: %v, %d wait", err, len(e.sightings.queue.Items()))
+	if err := e.tellOnce(t.Context()); err != nil || len(e.useEvents.queue.Items()) > 0 {
+		t.Errorf("it is tried again: %v, %d wait", err, len(e.useEvents.queue.Items()))
 	}
 }
 

@@ -14,16 +14,16 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
-// maxSightings bounds the sightings that wait, which then take 2 MB. It is high because all
+// maxUseEvents bounds the use events that wait, which then take 2 MB. It is high because all
 // clients may fall silent in the same hour. Half of it is for findings alone: a leaked key may be
 // tried only once.
-const maxSightings = 32_768
+const maxUseEvents = 32_768
 
-// sightingKind is what was noticed.
-type sightingKind int
+// useEventKind is what was noticed.
+type useEventKind int
 
 const (
-	sawAnomaly sightingKind = iota
+	sawAnomaly useEventKind = iota
 	// sawFirstUse is the first accepted use of a version, and sawFirstRead the first time that
 	// a client got it.
 	sawFirstUse
@@ -34,40 +34,40 @@ const (
 	sawExchange
 )
 
-// sighting is something about a version of a key that a request has noticed and that belongs
+// useEvent is something about a version of a key that a request has noticed and that belongs
 // into the history of the key. The request does not wait until it is written there.
-type sighting struct {
+type useEvent struct {
 	keyID   string
 	version int
-	kind    sightingKind
+	kind    useEventKind
 	// finding is set if kind is sawAnomaly.
 	finding *anomaly.Finding
 	// network is that of the holder if kind is sawExchange.
 	network record.Network
 }
 
-// sightingID identifies a sighting that needs to be in the queue only once.
-type sightingID struct {
+// useEventID identifies a use event that needs to be in the queue only once.
+type useEventID struct {
 	keyID   string
 	version int
-	kind    sightingKind
+	kind    useEventKind
 	network record.Network
 }
 
-func (s *sighting) id() sightingID { return sightingID{s.keyID, s.version, s.kind, s.network} }
+func (s *useEvent) id() useEventID { return useEventID{s.keyID, s.version, s.kind, s.network} }
 
-// sightings counts the use of keys and notices what is remarkable about it. What it notices
-// waits in a queue until the sightingWriter has written it into the histories of the keys. None
+// useEvents counts the use of keys and notices what is remarkable about it. What it notices
+// waits in a queue until the historyWriter has written it into the histories of the keys. None
 // of its methods touches storage or locks a key. It is safe for concurrent use.
-type sightings struct {
+type useEvents struct {
 	tracker  *usage.Tracker
 	detector *anomaly.Detector
 	// tried is told of refused uses of a leaked version.
 	tried func(k *keyring.Key, v *keyring.Version, at time.Time, source string, from []record.Network, uses uint64)
 	// writable is false on a node that may not write histories.
 	writable bool
-	// queue has the sightings that the sightingWriter is to write.
-	queue *worker.Queue[sighting]
+	// queue has the use events that the historyWriter is to write.
+	queue *worker.Queue[useEvent]
 	// queued has the ids of the first uses, first reads and stale uses that are in the queue or
 	// being written.
 	queued sync.Map
@@ -76,7 +76,7 @@ type sightings struct {
 // countVerified counts a verification of k at now in the usage.Tracker, and queues the first use
 // of a version for the history of its key. If storage may not know yet that the version is used
 // from source, it returns the first use, which the caller passes to usage.Store.SaveFirstUses.
-func (s *sightings) countVerified(now time.Time, k *keyring.Key, verdict record.Verdict, source string, network record.Network) *usage.FirstUse {
+func (s *useEvents) countVerified(now time.Time, k *keyring.Key, verdict record.Verdict, source string, network record.Network) *usage.FirstUse {
 	if verdict.Code == record.CodeValid {
 		first := s.tracker.Add(now, k.ID, verdict.Version, source, usage.Counts{Accepted: 1, Networks: []record.Network{network}})
 		s.queueFirstUse(k, verdict.Version)
@@ -101,16 +101,16 @@ func (s *sightings) countVerified(now time.Time, k *keyring.Key, verdict record.
 
 // queueFirstUse queues the first use of a version for the history of its key, unless it is
 // there. A usage.FirstUse is something else: the first use from each source.
-func (s *sightings) queueFirstUse(k *keyring.Key, number int) {
+func (s *useEvents) queueFirstUse(k *keyring.Key, number int) {
 	if v, ok := k.Version(number); ok && v.FirstUsedTime.IsZero() && !k.Leased() {
-		s.addOnce(sighting{keyID: k.ID, version: number, kind: sawFirstUse})
+		s.addOnce(useEvent{keyID: k.ID, version: number, kind: sawFirstUse})
 	}
 }
 
 // given queues that a client was given a version, unless the history of the key has that.
-func (s *sightings) given(k *keyring.Key, v *keyring.Version) {
+func (s *useEvents) given(k *keyring.Key, v *keyring.Version) {
 	if v.FirstReadTime.IsZero() {
-		s.addOnce(sighting{keyID: k.ID, version: v.Number, kind: sawFirstRead})
+		s.addOnce(useEvent{keyID: k.ID, version: v.Number, kind: sawFirstRead})
 	}
 }
 
@@ -129,9 +129,9 @@ func hasEnded(k *keyring.Key, code record.Code, at time.Time) bool {
 // refused looks at uses of a version that had ended, and queues what is remarkable about them.
 // They came from source and the networks in from, the last of them at the time at, and were refused with code, here or
 // by a verifier elsewhere. That a lease has run out is not remarkable.
-func (s *sightings) refused(now, at time.Time, k *keyring.Key, v *keyring.Version, code record.Code, source string, from []record.Network, uses uint64) {
+func (s *useEvents) refused(now, at time.Time, k *keyring.Key, v *keyring.Version, code record.Code, source string, from []record.Network, uses uint64) {
 	if isStale(code) && !k.Leased() && rollover.FailedBy(v, k.Now(now)) {
-		s.addOnce(sighting{keyID: k.ID, version: v.Number, kind: sawStaleUse})
+		s.addOnce(useEvent{keyID: k.ID, version: v.Number, kind: sawStaleUse})
 	}
 	if v.Incident != "" {
 		s.tried(k, v, at, shownSource(source), from, uses)
@@ -147,7 +147,7 @@ func (s *sightings) refused(now, at time.Time, k *keyring.Key, v *keyring.Versio
 
 // wrongSecret counts a token with the id of a real key and a secret that none of its versions
 // has. It queues a finding if there are too many.
-func (s *sightings) wrongSecret(now time.Time, keyID string) {
+func (s *useEvents) wrongSecret(now time.Time, keyID string) {
 	if f, found := s.detector.WrongSecret(now, keyID); found {
 		s.found(&f)
 	}
@@ -155,15 +155,15 @@ func (s *sightings) wrongSecret(now time.Time, keyID string) {
 
 // found queues a finding. If there is no room, the detector is told, so that the next such use is
 // a finding again.
-func (s *sightings) found(f *anomaly.Finding) {
-	if !s.queue.Add(sighting{keyID: f.KeyID, version: f.Version, finding: f}) {
+func (s *useEvents) found(f *anomaly.Finding) {
+	if !s.queue.Add(useEvent{keyID: f.KeyID, version: f.Version, finding: f}) {
 		s.detector.Retract(f)
 	}
 }
 
-// addOnce queues a sighting that is no finding, unless the same one is in the queue or being
+// addOnce queues a use event that is no finding, unless the same one is in the queue or being
 // written. If the queue is half full, it does nothing: the next use notices the same again.
-func (s *sightings) addOnce(one sighting) {
+func (s *useEvents) addOnce(one useEvent) {
 	if waiting := s.queue.Items(); !s.writable || len(waiting) >= cap(waiting)/2 {
 		return
 	}
@@ -175,14 +175,14 @@ func (s *sightings) addOnce(one sighting) {
 	}
 }
 
-// waits reports whether a sighting with this id is in the queue, or being written.
-func (s *sightings) waits(id sightingID) bool {
+// waits reports whether a use event with this id is in the queue, or being written.
+func (s *useEvents) waits(id useEventID) bool {
 	_, there := s.queued.Load(id)
 	return there
 }
 
-// finish marks a sighting as handled: the same one may be queued again.
-func (s *sightings) finish(one sighting) { s.queued.Delete(one.id()) }
+// finish marks a use event as handled: the same one may be queued again.
+func (s *useEvents) finish(one useEvent) { s.queued.Delete(one.id()) }
 
 // shownSource returns the text under which people are shown a source.
 func shownSource(source string) string {

@@ -163,7 +163,7 @@ func TestANoticeThatFailsHoldsNobodyUp(t *testing.T) {
 		return op.Kind == storetest.Put && op.Path == "key/"+id
 	}})
 	e := m.engineNow()
-	e.sightings.found(&anomaly.Finding{Kind: anomaly.UnseenSource, KeyID: id, Version: 1})
+	e.useEvents.found(&anomaly.Finding{Kind: anomaly.UnseenSource, KeyID: id, Version: 1})
 	m.wantCodes("VALID VALID", bad, good)
 	if err := e.tellOnce(t.Context()); !errors.Is(err, storetest.ErrInjected) {
 		t.Errorf("%v", err)
@@ -193,7 +193,7 @@ func TestAnAlarmIsNotLostAmongSightings(t *testing.T) {
 	m.rotate("acme", nil)
 	m.write("revoke/acme", object{fieldVersion: 1, "compromised": true})
 	m.tell()
-	s := m.engineNow().sightings
+	s := m.engineNow().useEvents
 	alarms := func() (n int) { // and empties the queue
 		for len(s.queue.Items()) > 0 {
 			if one := <-s.queue.Items(); one.finding != nil && one.keyID == m.keyID("acme") {
@@ -202,13 +202,13 @@ func TestAnAlarmIsNotLostAmongSightings(t *testing.T) {
 		}
 		return n
 	}
-	for i := range maxSightings + 1 {
-		s.addOnce(sighting{keyID: fmt.Sprint(i), version: 1, kind: sawFirstRead})
+	for i := range maxUseEvents + 1 {
+		s.addOnce(useEvent{keyID: fmt.Sprint(i), version: 1, kind: sawFirstRead})
 	}
 	if m.use(leaked, "eu"); alarms() != 1 {
 		t.Error("among first reads an alarm is lost")
 	}
-	for s.queue.PutBack(sighting{kind: sawFirstRead}) {
+	for s.queue.PutBack(useEvent{kind: sawFirstRead}) {
 	}
 	if m.use(leaked, "us"); alarms() != 0 {
 		t.Error("a full queue took an alarm")
@@ -256,7 +256,7 @@ func TestFirstUsesThatCannotBeToldHoldNothingUp(t *testing.T) {
 				t.Errorf("the flush says %v", err)
 			}
 		}
-		if waiting := len(e.sightings.queue.Items()); waiting != len(names) {
+		if waiting := len(e.useEvents.queue.Items()); waiting != len(names) {
 			t.Errorf("%d notices wait of %d first uses", waiting, len(names))
 		}
 		faulty.Heal()

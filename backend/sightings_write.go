@@ -19,35 +19,35 @@ import (
 )
 
 const (
-	// maxFailing is how many sightings may fail in a row before run ends.
+	// maxFailing is how many use events may fail in a row before run ends.
 	maxFailing = 8
 
 	actorVerify  = "verify"
 	actorAnomaly = "anomaly detection"
 )
 
-// sightingWriter writes sightings into the histories of their keys. Its worker runs it when
+// historyWriter writes use events into the histories of their keys. Its worker runs it when
 // there are some, and once a minute.
-type sightingWriter struct {
-	store     *store.Store
-	keeper    *lifecycle.Keeper
-	uses      *usage.Store
-	watch     *rollover.Watch
-	sightings *sightings
+type historyWriter struct {
+	store  *store.Store
+	keeper *lifecycle.Keeper
+	uses   *usage.Store
+	watch  *rollover.Watch
+	events *useEvents
 }
 
-// run writes the queued sightings, and each once at most. One that fails does not stop the
+// run writes the queued use events, and each once at most. One that fails does not stop the
 // others, and is queued again for the next run, unless its key is damaged or writing it caused a
 // panic. run returns the first error.
-func (w *sightingWriter) run(ctx context.Context) error {
+func (w *historyWriter) run(ctx context.Context) error {
 	failures := worker.Failures{Most: maxFailing}
-	var again []sighting
+	var again []useEvent
 	defer func() {
 		for _, one := range again {
-			if !w.sightings.queue.PutBack(one) {
-				w.sightings.finish(one)
+			if !w.events.queue.PutBack(one) {
+				w.events.finish(one)
 				if one.finding != nil {
-					w.sightings.detector.Retract(one.finding)
+					w.events.detector.Retract(one.finding)
 				}
 			}
 		}
@@ -57,7 +57,7 @@ func (w *sightingWriter) run(ctx context.Context) error {
 	unwritten := w.uses.Unrecorded()
 	for !failures.TooMany() && ctx.Err() == nil {
 		select {
-		case one := <-w.sightings.queue.Items():
+		case one := <-w.events.queue.Items():
 			err := panics.Guard(func() error { return w.write(ctx, one) })
 			if errors.Is(err, jobs.ErrClockLeapt) {
 				again = append(again, one)
@@ -66,16 +66,16 @@ func (w *sightingWriter) run(ctx context.Context) error {
 			if err != nil && !errors.Is(err, store.ErrDamaged) && !errors.Is(err, panics.Err) {
 				again = append(again, one) // it may not be noticed again
 			} else {
-				w.sightings.finish(one)
+				w.events.finish(one)
 			}
 			failures.Note(err)
 		default:
 			if len(unwritten) == 0 {
 				return failures.First
 			}
-			one := sighting{keyID: unwritten[0].KeyID, version: unwritten[0].Version, kind: sawFirstUse}
+			one := useEvent{keyID: unwritten[0].KeyID, version: unwritten[0].Version, kind: sawFirstUse}
 			unwritten = unwritten[1:]
-			if !w.sightings.waits(one.id()) { // one that is queued has just failed
+			if !w.events.waits(one.id()) { // one that is queued has just failed
 				failures.Note(panics.Guard(func() error { return w.writeFirstUse(ctx, one) }))
 			}
 		}
@@ -86,8 +86,8 @@ func (w *sightingWriter) run(ctx context.Context) error {
 	return failures.First
 }
 
-// write writes a sighting into the history of its key.
-func (w *sightingWriter) write(ctx context.Context, one sighting) error {
+// write writes a use event into the history of its key.
+func (w *historyWriter) write(ctx context.Context, one useEvent) error {
 	var err error
 	switch one.kind {
 	case sawFirstRead:
@@ -110,14 +110,14 @@ func (w *sightingWriter) write(ctx context.Context, one sighting) error {
 }
 
 // judgeExchange queues a finding if a key was replaced from a network in which it was never used.
-func (w *sightingWriter) judgeExchange(ctx context.Context, one sighting) error {
+func (w *historyWriter) judgeExchange(ctx context.Context, one useEvent) error {
 	now := w.store.Now()
 	seen, unknown, err := w.uses.SeenFrom(ctx, one.keyID, now)
 	if err != nil {
 		return err
 	}
-	if f, found := w.sightings.detector.Exchange(now, one.keyID, one.version, one.network, seen, unknown); found {
-		w.sightings.found(&f)
+	if f, found := w.events.detector.Exchange(now, one.keyID, one.version, one.network, seen, unknown); found {
+		w.events.found(&f)
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func (w *sightingWriter) judgeExchange(ctx context.Context, one sighting) error 
 // used after its end, but the version is accepted, it is dropped: the version was restored since, or
 // had only seemed to end, because the wall clock was wrong. While nobody knows which time is right,
 // the error is jobs.ErrClockLeapt, and the finding has to wait.
-func (w *sightingWriter) writeFinding(ctx context.Context, one sighting) error {
+func (w *historyWriter) writeFinding(ctx context.Context, one useEvent) error {
 	accepted := false
 	err := w.keeper.Emit(ctx, one.keyID, actorAnomaly, func(k *keyring.Key, r *role.Role, c keyring.Cause) bool {
 		v, _ := k.Version(one.version)
@@ -140,13 +140,13 @@ func (w *sightingWriter) writeFinding(ctx context.Context, one sighting) error {
 	if now := w.store.Now(); !w.store.Wall.Trusted() || w.store.Wall.Bound(now).Before(now) {
 		return jobs.ErrClockLeapt
 	}
-	w.sightings.detector.Retract(one.finding)
+	w.events.detector.Retract(one.finding)
 	return nil
 }
 
 // writeFirstUse writes the first use of a version into the history of its key, unless it is
 // there or does not belong there.
-func (w *sightingWriter) writeFirstUse(ctx context.Context, one sighting) error {
+func (w *historyWriter) writeFirstUse(ctx context.Context, one useEvent) error {
 	k, err := w.store.Key(ctx, one.keyID)
 	if err == nil && k != nil && k.Deleted.IsZero() && !k.Leased() {
 		if v, ok := k.Version(one.version); ok && v.FirstUsedTime.IsZero() {
@@ -160,14 +160,14 @@ func (w *sightingWriter) writeFirstUse(ctx context.Context, one sighting) error 
 }
 
 // recordFirstUse records the first use of a version in k. It reports false if k has it already.
-func (s *sighting) recordFirstUse(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
+func (s *useEvent) recordFirstUse(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
 	return k.NoteUse(c, s.version)
 }
 
 // recordAnomaly records a finding in k. Where customers replace their own keys, a thief can do so too, and
 // the owner is the one with the old version: then that is no finding. Nor is it if the version is not an old
 // one: it is still the current one, or was imported beside that.
-func (s *sighting) recordAnomaly(k *keyring.Key, r *role.Role, c keyring.Cause) bool {
+func (s *useEvent) recordAnomaly(k *keyring.Key, r *role.Role, c keyring.Cause) bool {
 	f := s.finding
 	if v, _ := k.Version(f.Version); f.Kind == anomaly.OldVersionElsewhere && (r != nil && r.SelfRotation || v.State == keyring.StateActive || v.AwaitsRotation()) {
 		return false

@@ -69,7 +69,7 @@ func (e *engine) flushUse(ctx context.Context) error {
 	}
 	err = e.uses.Flush(ctx, e.keeper.Clock.Now(), conf.UsageRetention)
 	for _, f := range e.search.Take() {
-		e.sightings.found(&f)
+		e.useEvents.found(&f)
 	}
 	return err
 }
