@@ -184,7 +184,7 @@ func (c *call) noteIncident(ctx context.Context, i *incident.Incident, cause key
 				return nil, badInput("keys, index %d: there is no key of this name", at)
 			}
 			active, ok := k.Active()
-			if _, affected := k.MarkOf(i.UID); !affected {
+			if _, affected := k.FindJob(i.UID); !affected {
 				return nil, badInput("keys, index %d: this key is not affected by incident %q", at, i.ID)
 			} else if !ok {
 				return nil, badInput("keys, index %d: this key has no active version: rotate it first", at)

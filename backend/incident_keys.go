@@ -53,7 +53,7 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 		return response.AffectedKey{KeyID: t.KeyID, Versions: t.Versions, Deleted: true}
 	}
 	key := response.AffectedKey{KeyID: t.KeyID, Name: k.Name, Role: k.Role, Deleted: !k.Deleted.IsZero()}
-	m, marked := k.MarkOf(i.UID)
+	m, marked := k.FindJob(i.UID)
 	switch {
 	case m.Unread != "" && k.Latest() < m.Version: // Version is the number that the next one will have
 		key.NoSuccessor = m.Unread
@@ -99,7 +99,7 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 
 // reachOf returns what an incident does to k beyond what t names. concerned are its versions, and m its
 // mark in k, if there is one.
-func reachOf(k *keyring.Key, t incident.Target, concerned []int, m keyring.JobMark) (r response.Reach) {
+func reachOf(k *keyring.Key, t incident.Target, concerned []int, m keyring.AppliedJob) (r response.Reach) {
 	for _, number := range concerned {
 		if v, _ := k.Version(number); t.Versions != nil && !t.Names(&v) {
 			r.Exchanged = append(r.Exchanged, number)

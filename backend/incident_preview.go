@@ -80,7 +80,7 @@ func (c *call) previewKey(ctx context.Context, i *incident.Incident, t incident.
 	if err != nil {
 		return nil, err
 	}
-	m, _ := after.MarkOf(i.UID)
+	m, _ := after.FindJob(i.UID)
 	leaked := slices.DeleteFunc(m.Versions, func(number int) bool {
 		v, _ := k.Version(number)
 		return v.StateAt(k.Now(now)) == keyring.StateCompromised

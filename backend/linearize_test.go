@@ -313,7 +313,7 @@ func tellOfIncidents(m *mount, history []porcupine.Operation) {
 		if err != nil {
 			m.t.Fatal(err)
 		}
-		mark, _ := k.MarkOf(i.UID)
+		mark, _ := k.FindJob(i.UID)
 		out.version = mark.Version
 		history[n].Output = out
 	}

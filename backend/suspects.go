@@ -56,7 +56,7 @@ func (c *call) suspects(ctx context.Context) (suspects, error) {
 func (all suspects) leaks(k *keyring.Key, now time.Time) (leaks []keyring.Leak) {
 	for _, s := range all {
 		target, named := incident.TargetOf(s.targets, k.ID)
-		if _, done := k.MarkOf(s.UID); !done && (named || s.Role == k.Role) {
+		if _, done := k.FindJob(s.UID); !done && (named || s.Role == k.Role) {
 			leaks = append(leaks, s.Leak(target, now))
 		}
 	}

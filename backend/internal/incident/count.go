@@ -113,7 +113,7 @@ func (r *Register) takeOver(ctx context.Context, i *Incident, keyID string) erro
 	if k == nil || err != nil {
 		return nil //nolint:nilerr // countKey returns the error
 	}
-	m, _ := k.MarkOf(i.UID)
+	m, _ := k.FindJob(i.UID)
 	if s := stand(k, i.UID); s.Clients == 0 || s.Told > 0 {
 		return nil
 	}

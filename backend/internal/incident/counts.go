@@ -48,7 +48,7 @@ func stand(k *keyring.Key, uid string) (s standing) {
 	if k == nil {
 		return s
 	}
-	m, marked := k.MarkOf(uid)
+	m, marked := k.FindJob(uid)
 	if !marked {
 		return s
 	}
@@ -278,7 +278,7 @@ func (t *tally) count(keyID string, k *keyring.Key, uid string, before, after st
 	h := Holder{KeyID: keyID, Name: keyID, Told: after.Told > 0}
 	if k != nil {
 		h.Name = k.NameOrID()
-		m, _ := k.MarkOf(uid)
+		m, _ := k.FindJob(uid)
 		if after.Unmade > 0 {
 			h.Unmade = shorten(m.Unread, maxFault)
 		}

@@ -97,7 +97,7 @@ func (r *Register) do(ctx context.Context, i *Incident, ids []string) (*Work, er
 		case err != nil:
 			return err
 		default:
-			if m, marked := k.MarkOf(i.UID); marked {
+			if m, marked := k.FindJob(i.UID); marked {
 				result.Done++
 				result.Versions += m.Retired
 			}

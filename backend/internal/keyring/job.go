@@ -12,9 +12,9 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/jsonkeep"
 )
 
-// JobMark is what a key remembers of a job or an incident that has changed it. It is committed
+// AppliedJob is what a key remembers of a job or an incident that has changed it. It is committed
 // with the change, so that a job which begins again after a crash changes each key once.
-type JobMark struct {
+type AppliedJob struct {
 	// ID is the id of the job, or the mark of the incident.
 	ID string `json:"id"`
 	// Retired is the number of versions that the job has ended at once, or that the incident is
@@ -45,28 +45,28 @@ type JobMark struct {
 }
 
 // Affects reports whether the incident is about v. Commit 433cc90 has stored that only in v.
-func (m *JobMark) Affects(v *Version) bool {
+func (m *AppliedJob) Affects(v *Version) bool {
 	if len(m.Versions) == 0 && m.Needs == 0 {
 		return v.Incident == m.ID && v.Number != m.Version // the successor has the mark, too
 	}
 	return slices.Contains(m.Versions, v.Number)
 }
 
-// MarkOf returns what the key remembers of a job or an incident. It returns false if that has
+// FindJob returns what the key remembers of a job or an incident. It returns false if that has
 // not changed the key.
-func (k *Key) MarkOf(job string) (JobMark, bool) {
+func (k *Key) FindJob(job string) (AppliedJob, bool) {
 	for _, m := range k.Jobs {
 		if m.ID == job {
 			return m, true
 		}
 	}
-	return JobMark{}, false
+	return AppliedJob{}, false
 }
 
-// Mark returns a copy of k that remembers m, and forgets the jobs for which over returns true.
-func (k *Key) Mark(m JobMark, over func(job string) bool) *Key {
+// WithJob returns a copy of k that remembers m, and forgets the jobs for which over returns true.
+func (k *Key) WithJob(m AppliedJob, over func(job string) bool) *Key {
 	n := k.Clone()
-	n.Jobs = slices.DeleteFunc(n.Jobs, func(old JobMark) bool { return old.ID == m.ID || over(old.ID) })
+	n.Jobs = slices.DeleteFunc(n.Jobs, func(old AppliedJob) bool { return old.ID == m.ID || over(old.ID) })
 	n.Jobs = append(n.Jobs, m)
 	return n
 }
@@ -74,7 +74,7 @@ func (k *Key) Mark(m JobMark, over func(job string) bool) *Key {
 // WithTold returns a copy of k that remembers in the mark of an incident who has told the client of a
 // version, and when. It returns k itself if the incident has not changed the key.
 func (k *Key) WithTold(incident string, version int, by string, at time.Time) *Key {
-	i := slices.IndexFunc(k.Jobs, func(m JobMark) bool { return m.ID == incident })
+	i := slices.IndexFunc(k.Jobs, func(m AppliedJob) bool { return m.ID == incident })
 	if i < 0 {
 		return k
 	}
@@ -102,7 +102,7 @@ func (k *Key) lastBulkJob() string {
 // takeOverJob adds StoredJob to Jobs if it is not there. An older version has then rotated the
 // key since Jobs was stored.
 func (k *Key) takeOverJob() error {
-	m := JobMark{ID: k.StoredJob}
+	m := AppliedJob{ID: k.StoredJob}
 	k.StoredJob = ""
 	if raw, had := k.Extra["job_retired"]; had {
 		if err := json.Unmarshal(raw, &m.Retired); err != nil {
@@ -110,7 +110,7 @@ func (k *Key) takeOverJob() error {
 		}
 		delete(k.Extra, "job_retired")
 	}
-	if _, known := k.MarkOf(m.ID); m.ID != "" && !known {
+	if _, known := k.FindJob(m.ID); m.ID != "" && !known {
 		k.Jobs = append(k.Jobs, m)
 	}
 	return nil

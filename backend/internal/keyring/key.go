@@ -85,7 +85,7 @@ type Key struct {
 	Requests []Request `json:"requests,omitempty"`
 	Attempts []Request `json:"attempts,omitempty"`
 	// Jobs are the jobs and incidents that have changed the key and are not over.
-	Jobs []JobMark `json:"jobs,omitempty"`
+	Jobs []AppliedJob `json:"jobs,omitempty"`
 	// StoredJob is the last bulk job in Jobs, for version 0.1.0. It is set only in the stored
 	// form.
 	StoredJob string  `json:"job,omitempty"`

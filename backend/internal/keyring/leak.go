@@ -49,7 +49,7 @@ type Leak struct {
 // one that a holder has got for one of them, in use or not. Some may have ended before. Whatever ends,
 // shows or protects the versions of a leak asks this function.
 func (k *Key) Leaked(l Leak, now time.Time) []int {
-	if _, marked := k.MarkOf(l.Incident); l.Complete && !marked {
+	if _, marked := k.FindJob(l.Incident); l.Complete && !marked {
 		return nil
 	}
 	since := l.Since
@@ -98,7 +98,7 @@ func (v *Version) HasLeaked() bool { return v.EndsCompromised || v.State == Stat
 
 // Secondary returns the versions that were imported beside another one and have not leaked, and whose
 // overlap has begun with the successor that the incident of m has made. end is that of the overlap.
-func (k *Key) Secondary(m JobMark) (numbers []int, end time.Time) {
+func (k *Key) Secondary(m AppliedJob) (numbers []int, end time.Time) {
 	for i := range k.Versions {
 		if v := &k.Versions[i]; v.Secondary && !v.HasLeaked() && m.Version > 0 && v.SupersededBy == m.Version {
 			numbers, end = append(numbers, v.Number), clock.Later(end, v.OverlapEnds)

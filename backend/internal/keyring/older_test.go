@@ -23,14 +23,14 @@ func TestTheJobOfAnOlderReleaseIsKnown(t *testing.T) {
 	if err := k.UnmarshalJSON([]byte(text)); err != nil {
 		t.Fatal(err)
 	}
-	if m, known := k.MarkOf("0123456789abcdef"); !known || m.Retired != 2 {
+	if m, known := k.FindJob("0123456789abcdef"); !known || m.Retired != 2 {
 		t.Errorf("the key remembers %+v", k.Jobs)
 	}
-	k = k.Mark(keyring.JobMark{ID: "another"}, func(string) bool { return false })
+	k = k.WithJob(keyring.AppliedJob{ID: "another"}, func(string) bool { return false })
 	if again := reload(t, k); len(again.Jobs) != 2 {
 		t.Errorf("of two jobs that are under way the key remembers %+v", again.Jobs)
 	}
-	if k = k.Mark(keyring.JobMark{ID: "third"}, func(job string) bool { return job == "another" }); len(k.Jobs) != 2 {
+	if k = k.WithJob(keyring.AppliedJob{ID: "third"}, func(job string) bool { return job == "another" }); len(k.Jobs) != 2 {
 		t.Errorf("the key remembers jobs that are over: %+v", k.Jobs)
 	}
 }
@@ -45,7 +45,7 @@ func TestAnOlderReleaseKnowsTheLastJob(t *testing.T) {
 	if text := dump(t, f.k); strings.Contains(text, `"job":`) {
 		t.Errorf("without a job the key is stored as %s", text)
 	}
-	f.k = f.k.Mark(keyring.JobMark{ID: "aaaa"}, never).Mark(keyring.JobMark{ID: "bbbb"}, never).Mark(keyring.JobMark{ID: "leak.7"}, never)
+	f.k = f.k.WithJob(keyring.AppliedJob{ID: "aaaa"}, never).WithJob(keyring.AppliedJob{ID: "bbbb"}, never).WithJob(keyring.AppliedJob{ID: "leak.7"}, never)
 	text := dump(t, f.k)
 	if !strings.Contains(text, `"job":"bbbb"`) {
 		t.Fatalf("the key is stored as %s", text)

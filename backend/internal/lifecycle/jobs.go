@@ -21,7 +21,7 @@ import (
 // this key cannot be rotated now.
 func (kp *Keeper) RotateForJob(ctx context.Context, id, job string, cause keyring.Cause, overrides RotateOverrides) (done bool, retired int, err error) {
 	_, _, _, err = kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
-		if m, marked := k.MarkOf(job); marked || k.Leased() || k.ClosedBy(now, r.Policy()) != nil {
+		if m, marked := k.FindJob(job); marked || k.Leased() || k.ClosedBy(now, r.Policy()) != nil {
 			done, retired = marked, m.Retired
 			return k, nil
 		}
@@ -44,7 +44,7 @@ func (kp *Keeper) RotateForJob(ctx context.Context, id, job string, cause keyrin
 			return nil, &keyring.RuleError{Rule: keyring.ErrNobodyCanRead, Text: nobodyCanClaim + why}
 		}
 		done, retired = true, len(result.Retired)
-		return next.Mark(keyring.JobMark{ID: job, Retired: retired}, kp.JobOver), nil
+		return next.WithJob(keyring.AppliedJob{ID: job, Retired: retired}, kp.JobOver), nil
 	})
 	return err == nil && done, retired, err
 }
@@ -64,13 +64,13 @@ func (kp *Keeper) EndLeaked(ctx context.Context, id string, leak keyring.Leak, r
 func (kp *Keeper) AfterLeak(
 	ctx context.Context, k *keyring.Key, r *role.Role, leak keyring.Leak, replace bool, cause keyring.Cause, now time.Time,
 ) (*keyring.Key, error) {
-	if _, done := k.MarkOf(leak.Incident); done {
+	if _, done := k.FindJob(leak.Incident); done {
 		return k, nil
 	}
 	cause.Now, leak.Clock = now, now
 	leak.Overlap = min(leak.Overlap, r.MaxOverlapPeriod)
 	kept := KeepPlaintext(k, r) // it may be the successor
-	m := keyring.JobMark{ID: leak.Incident}
+	m := keyring.AppliedJob{ID: leak.Incident}
 	if replace {
 		var err error
 		if leak.Successor, m.Unread, err = kp.mintSuccessor(ctx, kept, r, leak, now); err != nil {
@@ -93,7 +93,7 @@ func (kp *Keeper) AfterLeak(
 	if m.Needs = m.Version; m.Needs == 0 && replace && !k.Leased() {
 		m.Needs = active.Number
 	}
-	return next.Mark(m, kp.JobOver), nil
+	return next.WithJob(m, kp.JobOver), nil
 }
 
 // mintSuccessor makes the token that takes the place of the active version, see NeedsSuccessor.

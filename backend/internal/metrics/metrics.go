@@ -202,7 +202,7 @@ func trigger(prev, next *keyring.Key, events []keyring.Event) (t int, rotated bo
 		}
 	}
 	if n := len(next.Jobs); t != triggerEmergency && n > 0 {
-		if _, before := prev.MarkOf(next.Jobs[n-1].ID); !before {
+		if _, before := prev.FindJob(next.Jobs[n-1].ID); !before {
 			t = triggerJob
 		}
 	}

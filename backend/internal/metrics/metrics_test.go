@@ -145,7 +145,7 @@ func TestRotationsAreCountedByWhatMadeThem(t *testing.T) {
 	retired := keyring.Event{Type: keyring.EventVersionRetired, Actor: keyring.ActorPeriodic}
 	revoked := keyring.Event{Type: keyring.EventVersionRevoked}
 	compromised := keyring.Event{Type: keyring.EventVersionCompromised}
-	before := &keyring.Key{Role: "r", Jobs: []keyring.JobMark{{ID: "first"}}}
+	before := &keyring.Key{Role: "r", Jobs: []keyring.AppliedJob{{ID: "first"}}}
 	for name, tt := range map[string]struct {
 		prev   *keyring.Key
 		job    string
@@ -168,7 +168,7 @@ func TestRotationsAreCountedByWhatMadeThem(t *testing.T) {
 			m := New(clock.NewManual(epoch), "", "")
 			next := &keyring.Key{Role: "r"}
 			if tt.job != "" {
-				next.Jobs = []keyring.JobMark{{ID: tt.job}}
+				next.Jobs = []keyring.AppliedJob{{ID: tt.job}}
 			}
 			for i, e := range tt.events {
 				e.Seq = uint64(i + 1)
