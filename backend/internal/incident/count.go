@@ -26,17 +26,17 @@ func (r *Register) Count(ctx context.Context, id string, all bool) error {
 		return err
 	}
 	all = all || i.AsOf.IsZero() && i.Role == "" // a person waits, and there are few keys
-	r.tallies.mu.Lock()
-	t := r.tallies.of(i.UID)
+	r.live.mu.Lock()
+	t := r.live.of(i.UID)
 	doubts, complete, at := slices.Collect(maps.Keys(t.doubts)), t.complete, t.cursor
-	r.tallies.mu.Unlock()
+	r.live.mu.Unlock()
 	for _, keyID := range doubts {
 		if err := r.countKey(ctx, i.UID, keyID); err != nil {
 			return err
 		}
 	}
 	wait := r.Throttle()
-	for all && (!complete || r.tallies.listsFew(i.UID)) {
+	for all && (!complete || r.live.listsFew(i.UID)) {
 		some, err := r.next(ctx, i, at)
 		if err != nil {
 			return err
@@ -58,8 +58,8 @@ func (r *Register) Count(ctx context.Context, id string, all bool) error {
 		}
 	}
 	if all {
-		r.tallies.mu.Lock()
-		defer r.tallies.mu.Unlock()
+		r.live.mu.Lock()
+		defer r.live.mu.Unlock()
 		t.complete, t.cursor = true, at
 	}
 	return nil
@@ -76,9 +76,9 @@ func (r *Register) countKey(ctx context.Context, uid, keyID string) error {
 	if err != nil && !damaged {
 		return err
 	}
-	r.tallies.mu.Lock()
-	defer r.tallies.mu.Unlock()
-	t := r.tallies.of(uid)
+	r.live.mu.Lock()
+	defer r.live.mu.Unlock()
+	t := r.live.of(uid)
 	before, doubted := t.doubts[keyID]
 	after := stand(k, uid)
 	if !doubted && t.has(keyID) {

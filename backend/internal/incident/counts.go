@@ -140,9 +140,9 @@ func (s *standing) replace(before, after *standing) {
 	s.told, s.adopted = clock.Later(s.told, after.told), clock.Later(s.adopted, after.adopted)
 }
 
-// tally is what this process knows of an incident that is not closed. What is stored is a copy of
+// liveIncident is what this process knows of an incident that is not closed. What is stored is a copy of
 // it, and up to a minute old.
-type tally struct {
+type liveIncident struct {
 	standing
 	// ends counts the keys with accepted affected versions by when the last of these ends, in
 	// nanoseconds since 1970. standing.until is the latest.
@@ -169,25 +169,25 @@ type tally struct {
 	known bool
 }
 
-// tallies has a tally for each incident that is not closed, by its UID.
-type tallies struct {
+// liveIncidents has a liveIncident for each incident that is not closed, by its UID.
+type liveIncidents struct {
 	mu     sync.Mutex
-	byMark map[string]*tally
+	byMark map[string]*liveIncident
 }
 
-// of returns a tally, and makes it if there is none. The caller holds mu.
-func (all *tallies) of(uid string) *tally {
+// of returns a liveIncident, and makes it if there is none. The caller holds mu.
+func (all *liveIncidents) of(uid string) *liveIncident {
 	t := all.byMark[uid]
 	if t == nil {
-		t = &tally{ends: map[int64]int{}, doubts: map[string]standing{}}
+		t = &liveIncident{ends: map[int64]int{}, doubts: map[string]standing{}}
 		all.byMark[uid] = t
 	}
 	return t
 }
 
-// begin makes the tally of an incident that was just read, or opened. Its keys must be counted
+// begin makes the liveIncident of an incident that was just read, or opened. Its keys must be counted
 // unless the incident has changed none of them yet.
-func (all *tallies) begin(i *Incident, opened bool) {
+func (all *liveIncidents) begin(i *Incident, opened bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if t := all.of(i.UID); !t.known {
@@ -201,7 +201,7 @@ func (all *tallies) begin(i *Incident, opened bool) {
 }
 
 // complete reports whether all keys of an incident are counted, without doubts.
-func (all *tallies) complete(uid string) bool {
+func (all *liveIncidents) complete(uid string) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	t := all.of(uid)
@@ -210,7 +210,7 @@ func (all *tallies) complete(uid string) bool {
 
 // endTriedBy sets the time of the last use to now if it is later: the wall clock was ahead then, and
 // the quiet period would wait until it gets there again.
-func (all *tallies) endTriedBy(uid string, now time.Time) {
+func (all *liveIncidents) endTriedBy(uid string, now time.Time) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	t := all.of(uid)
@@ -218,14 +218,14 @@ func (all *tallies) endTriedBy(uid string, now time.Time) {
 }
 
 // dropUnknown forgets uses of old keys whose incident is closed or gone.
-func (all *tallies) dropUnknown() {
+func (all *liveIncidents) dropUnknown() {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	maps.DeleteFunc(all.byMark, func(_ string, t *tally) bool { return !t.known })
+	maps.DeleteFunc(all.byMark, func(_ string, t *liveIncident) bool { return !t.known })
 }
 
-// drop forgets the tally of a closed incident.
-func (all *tallies) drop(uid string) {
+// drop forgets the liveIncident of a closed incident.
+func (all *liveIncidents) drop(uid string) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	delete(all.byMark, uid)
@@ -233,7 +233,7 @@ func (all *tallies) drop(uid string) {
 
 // listsFew reports whether holders names too few of those who wait for the same, and lacks some who had no
 // room in it.
-func (all *tallies) listsFew(uid string) bool {
+func (all *liveIncidents) listsFew(uid string) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	t := all.of(uid)
@@ -250,7 +250,7 @@ func (all *tallies) listsFew(uid string) bool {
 }
 
 // place returns the part of the role's members, or of the targets, that has the key.
-func (t *tally) place(keyID string) int {
+func (t *liveIncident) place(keyID string) int {
 	if t.role == "" {
 		return 0
 	}
@@ -258,13 +258,13 @@ func (t *tally) place(keyID string) int {
 }
 
 // has reports whether the key is in the sum.
-func (t *tally) has(keyID string) bool {
+func (t *liveIncident) has(keyID string) bool {
 	part := t.place(keyID)
 	return t.complete || part < t.Part || part == t.Part && keyID <= t.After
 }
 
 // count puts the standing after of a key in the place of before.
-func (t *tally) count(keyID string, k *keyring.Key, uid string, before, after standing) {
+func (t *liveIncident) count(keyID string, k *keyring.Key, uid string, before, after standing) {
 	delete(t.doubts, keyID)
 	t.replace(&before, &after)
 	t.moveEnd(&before, &after)
@@ -300,7 +300,7 @@ func (t *tally) count(keyID string, k *keyring.Key, uid string, before, after st
 
 // moveEnd sets until when any affected version is accepted, after that has changed for one key. Another
 // incident may have ended it earlier.
-func (t *tally) moveEnd(before, after *standing) {
+func (t *liveIncident) moveEnd(before, after *standing) {
 	if after.Accepted > 0 {
 		t.ends[after.until.UnixNano()]++
 	}
@@ -322,10 +322,10 @@ func (r *Records) Committed(prev, next *keyring.Key, err error) {
 	if len(next.Jobs) == 0 {
 		return
 	}
-	r.tallies.mu.Lock()
-	defer r.tallies.mu.Unlock()
+	r.live.mu.Lock()
+	defer r.live.mu.Unlock()
 	for _, m := range next.Jobs {
-		t := r.tallies.byMark[m.ID]
+		t := r.live.byMark[m.ID]
 		if t == nil || !t.has(next.ID) {
 			continue // a job, or a closed incident, or the key will be counted
 		}
@@ -347,10 +347,10 @@ func (r *Records) Committed(prev, next *keyring.Key, err error) {
 
 // current returns a copy of an incident as it stands now. It shares what Incident.clone copies.
 func (r *Records) current(i *Incident) *Incident {
-	r.tallies.mu.Lock()
-	defer r.tallies.mu.Unlock()
+	r.live.mu.Lock()
+	defer r.live.mu.Unlock()
 	now := *i
-	t := r.tallies.byMark[i.UID]
+	t := r.live.byMark[i.UID]
 	if t == nil {
 		return &now
 	}
@@ -373,9 +373,9 @@ func (r *Records) current(i *Incident) *Incident {
 // position returns where the feed of changes was after the last affected version got its end, zero
 // if this process has changed none.
 func (r *Records) position(uid string) feed.Position {
-	r.tallies.mu.Lock()
-	defer r.tallies.mu.Unlock()
-	if t := r.tallies.byMark[uid]; t != nil {
+	r.live.mu.Lock()
+	defer r.live.mu.Unlock()
+	if t := r.live.byMark[uid]; t != nil {
 		return t.position
 	}
 	return feed.Position{}

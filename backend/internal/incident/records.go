@@ -28,7 +28,7 @@ type Records struct {
 	records map[string]*record
 	listed  bool
 
-	tallies tallies
+	live liveIncidents
 }
 
 // record is an incident that is not closed. mu guards all but working.
@@ -48,7 +48,7 @@ type record struct {
 
 // NewRecords returns the incidents that s keeps. It touches no storage.
 func NewRecords(s *store.Store) *Records {
-	return &Records{store: s, open: s.Incidents(), closed: s.ClosedIncidents(), parts: s.IncidentParts(), records: map[string]*record{}, tallies: tallies{byMark: map[string]*tally{}}}
+	return &Records{store: s, open: s.Incidents(), closed: s.ClosedIncidents(), parts: s.IncidentParts(), records: map[string]*record{}, live: liveIncidents{byMark: map[string]*liveIncident{}}}
 }
 
 // with calls do with the record of an incident that is not closed, under its lock. The error is
@@ -67,7 +67,7 @@ func (r *Records) with(ctx context.Context, id string, do func(*record) error) e
 			return ErrNone
 		}
 		rec.now = i
-		r.tallies.begin(i, false)
+		r.live.begin(i, false)
 	}
 	return do(rec)
 }

@@ -90,7 +90,7 @@ func (r *Register) Open(ctx context.Context, i Incident, targets []Target) (*Inc
 		}
 		if found {
 			rec.now = former
-			r.tallies.begin(former, false)
+			r.live.begin(former, false)
 		}
 	}
 	if rec.now != nil {
@@ -105,7 +105,7 @@ func (r *Register) Open(ctx context.Context, i Incident, targets []Target) (*Inc
 		r.forget(i.ID, rec)
 		return nil, err
 	}
-	r.tallies.begin(&i, true)
+	r.live.begin(&i, true)
 	// After an error the incident may be stored all the same. The record stays, so that the
 	// next tick finds out.
 	if err := r.put(ctx, rec, &i); err != nil {
@@ -174,7 +174,7 @@ func (r *Register) Close(ctx context.Context, id string, change func(*Incident, 
 		return nil, err
 	}
 	r.stopWorker(id)
-	r.tallies.drop(after.UID)
+	r.live.drop(after.UID)
 	r.dropParts(ctx, after.UID)
 	return after, nil
 }

@@ -80,9 +80,9 @@ func (r *Register) ReportedAgain(ctx context.Context, marks map[string]bool) err
 	open, err := r.Unclosed(ctx)
 	for _, i := range open {
 		if i.Reports > 0 && marks[i.UID] {
-			r.tallies.mu.Lock()
-			r.tallies.of(i.UID).reports++
-			r.tallies.mu.Unlock()
+			r.live.mu.Lock()
+			r.live.of(i.UID).reports++
+			r.live.mu.Unlock()
 		}
 	}
 	return err

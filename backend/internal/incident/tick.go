@@ -34,7 +34,7 @@ func (r *Register) Tick(ctx context.Context) error {
 			if err := r.tend(ctx, rec); err != nil {
 				return err
 			}
-			goesOn = rec.now.State() == Working || !r.tallies.complete(rec.now.UID) || r.tallies.listsFew(rec.now.UID)
+			goesOn = rec.now.State() == Working || !r.live.complete(rec.now.UID) || r.live.listsFew(rec.now.UID)
 			return nil
 		})
 		switch {
@@ -49,7 +49,7 @@ func (r *Register) Tick(ctx context.Context) error {
 			failed = errors.Join(failed, err)
 		}
 	}
-	r.tallies.dropUnknown()
+	r.live.dropUnknown()
 	return errors.Join(failed, r.sweep(ctx))
 }
 
@@ -62,7 +62,7 @@ func (r *Register) Resume(ctx context.Context) error {
 	}
 	open, err := r.Unclosed(ctx)
 	for id, i := range open {
-		if i.State() == Working && (i.Mode != Rotate || r.store.Wall.Trusted()) || i.State() != Working && !r.tallies.complete(i.UID) {
+		if i.State() == Working && (i.Mode != Rotate || r.store.Wall.Trusted()) || i.State() != Working && !r.live.complete(i.UID) {
 			r.Start(id)
 		}
 	}
@@ -87,9 +87,9 @@ func (r *Register) Sweep(ctx context.Context) error {
 // new, and sends its unqueued events. The caller holds the lock of rec.
 func (r *Register) tend(ctx context.Context, rec *record) error {
 	now := r.store.Now()
-	r.tallies.endTriedBy(rec.now.UID, now)
+	r.live.endTriedBy(rec.now.UID, now)
 	next := r.current(rec.now).clone()
-	if r.tallies.complete(next.UID) {
+	if r.live.complete(next.UID) {
 		next.notePassed(now, r.Check(next))
 	}
 	err := r.sendUnqueued(ctx, next)

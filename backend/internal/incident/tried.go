@@ -30,15 +30,15 @@ func (r *Records) Tried(k *keyring.Key, v *keyring.Version, at time.Time, source
 		return
 	}
 	now := Tried{Time: at.UTC(), Key: k.NameOrID(), Source: shorten(source, maxActor), Count: uses, Networks: networkNames(from)}
-	r.tallies.mu.Lock()
-	defer r.tallies.mu.Unlock()
+	r.live.mu.Lock()
+	defer r.live.mu.Unlock()
 	for _, m := range k.Jobs {
 		if m.Affects(v) {
-			r.tallies.of(m.ID).tried.join(now)
+			r.live.of(m.ID).tried.join(now)
 		}
 	}
 	if len(k.Jobs) == 0 && !k.Deleted.IsZero() && v.Incident != "" { // deleted at commit 433cc90
-		r.tallies.of(v.Incident).tried.join(now)
+		r.live.of(v.Incident).tried.join(now)
 	}
 }
 

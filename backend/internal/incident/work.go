@@ -128,7 +128,7 @@ func (r *Register) add(ctx context.Context, from *Incident, done *Work, last boo
 		for _, f := range done.Failures {
 			w.fail(f)
 		}
-		if !r.tallies.complete(i.UID) {
+		if !r.live.complete(i.UID) {
 			i.AsOf = time.Time{} // the work has changed what was counted before the last start
 		}
 		if last {
