@@ -28,7 +28,7 @@ func (r *Register) Count(ctx context.Context, id string, all bool) error {
 	all = all || i.AsOf.IsZero() && i.Role == "" // a person waits, and there are few keys
 	r.live.mu.Lock()
 	t := r.live.of(i.UID)
-	doubts, complete, at := slices.Collect(maps.Keys(t.doubts)), t.complete, t.cursor
+	doubts, complete, at := slices.Collect(maps.Keys(t.uncertain)), t.complete, t.cursor
 	r.live.mu.Unlock()
 	for _, keyID := range doubts {
 		if err := r.countKey(ctx, i.UID, keyID); err != nil {
@@ -79,8 +79,8 @@ func (r *Register) countKey(ctx context.Context, uid, keyID string) error {
 	r.live.mu.Lock()
 	defer r.live.mu.Unlock()
 	t := r.live.of(uid)
-	before, doubted := t.doubts[keyID]
-	after := stand(k, uid)
+	before, doubted := t.uncertain[keyID]
+	after := progressOf(k, uid)
 	if !doubted && t.has(keyID) {
 		if damaged {
 			return nil
@@ -95,7 +95,7 @@ func (r *Register) countKey(ctx context.Context, uid, keyID string) error {
 		t.position = r.store.Feed().Position()
 	}
 	if damaged {
-		t.doubts[keyID] = after
+		t.uncertain[keyID] = after
 	}
 	if !t.has(keyID) {
 		t.cursor = cursor{t.place(keyID), keyID}
@@ -114,7 +114,7 @@ func (r *Register) takeOver(ctx context.Context, i *Incident, keyID string) erro
 		return nil //nolint:nilerr // countKey returns the error
 	}
 	m, _ := k.FindJob(i.UID)
-	if s := stand(k, i.UID); s.Clients == 0 || s.Told > 0 {
+	if s := progressOf(k, i.UID); s.Clients == 0 || s.Told > 0 {
 		return nil
 	}
 	const places = 1 << 15 // in a page

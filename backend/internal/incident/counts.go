@@ -33,8 +33,8 @@ type Counts struct {
 	Secondary int `json:"secondary,omitempty"`
 }
 
-// standing is how one key stands, or the sum of several. Of the times, the sum has the latest.
-type standing struct {
+// progress is how far one key has come, or the sum of several. Of the times, the sum has the latest.
+type progress struct {
 	Counts
 	// until is when the accepted affected versions end, and ended when the others have.
 	until, ended  time.Time
@@ -43,8 +43,8 @@ type standing struct {
 	secondary time.Time
 }
 
-// stand returns how a key stands in the incident with this UID. k may be nil.
-func stand(k *keyring.Key, uid string) (s standing) {
+// progressOf returns how far a key has come in the incident with this UID. k may be nil.
+func progressOf(k *keyring.Key, uid string) (s progress) {
 	if k == nil {
 		return s
 	}
@@ -105,7 +105,7 @@ func stand(k *keyring.Key, uid string) (s standing) {
 // HolderOf returns how the client of a key stands that the incident with this UID has changed: none if
 // it needs no new key, waiting, told by a person, fetched or adopted.
 func HolderOf(k *keyring.Key, uid string) string {
-	switch s := stand(k, uid); {
+	switch s := progressOf(k, uid); {
 	case s.Clients == 0:
 		return "none"
 	case s.Adopted > 0:
@@ -119,7 +119,7 @@ func HolderOf(k *keyring.Key, uid string) string {
 }
 
 // end returns when the last affected version ends, or has ended.
-func (s *standing) end() time.Time {
+func (s *progress) end() time.Time {
 	if s.Accepted == 0 {
 		return s.ended
 	}
@@ -127,7 +127,7 @@ func (s *standing) end() time.Time {
 }
 
 // replace puts the standing after of a key in the place of before.
-func (s *standing) replace(before, after *standing) {
+func (s *progress) replace(before, after *progress) {
 	s.Accepted += after.Accepted - before.Accepted
 	s.Clients += after.Clients - before.Clients
 	s.Made += after.Made - before.Made
@@ -143,7 +143,7 @@ func (s *standing) replace(before, after *standing) {
 // liveIncident is what this process knows of an incident that is not closed. What is stored is a copy of
 // it, and up to a minute old.
 type liveIncident struct {
-	standing
+	progress
 	// ends counts the keys with accepted affected versions by when the last of these ends, in
 	// nanoseconds since 1970. standing.until is the latest.
 	ends map[int64]int
@@ -162,9 +162,9 @@ type liveIncident struct {
 	complete bool
 	cursor
 	role string
-	// doubts has the standing in the sum of keys that may stand differently: storage has failed to
+	// uncertain has the progress in the sum of keys whose real progress may differ: storage has failed to
 	// store or to return them.
-	doubts map[string]standing
+	uncertain map[string]progress
 	// known is set once the incident was read. Before that, only its old keys may have been tried.
 	known bool
 }
@@ -179,7 +179,7 @@ type liveIncidents struct {
 func (all *liveIncidents) of(uid string) *liveIncident {
 	t := all.byMark[uid]
 	if t == nil {
-		t = &liveIncident{ends: map[int64]int{}, doubts: map[string]standing{}}
+		t = &liveIncident{ends: map[int64]int{}, uncertain: map[string]progress{}}
 		all.byMark[uid] = t
 	}
 	return t
@@ -205,7 +205,7 @@ func (all *liveIncidents) complete(uid string) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	t := all.of(uid)
-	return t.complete && len(t.doubts) == 0
+	return t.complete && len(t.uncertain) == 0
 }
 
 // endTriedBy sets the time of the last use to now if it is later: the wall clock was ahead then, and
@@ -264,8 +264,8 @@ func (t *liveIncident) has(keyID string) bool {
 }
 
 // count puts the standing after of a key in the place of before.
-func (t *liveIncident) count(keyID string, k *keyring.Key, uid string, before, after standing) {
-	delete(t.doubts, keyID)
+func (t *liveIncident) count(keyID string, k *keyring.Key, uid string, before, after progress) {
+	delete(t.uncertain, keyID)
 	t.replace(&before, &after)
 	t.moveEnd(&before, &after)
 	at := slices.IndexFunc(t.holders, func(h Holder) bool { return h.KeyID == keyID })
@@ -300,7 +300,7 @@ func (t *liveIncident) count(keyID string, k *keyring.Key, uid string, before, a
 
 // moveEnd sets until when any affected version is accepted, after that has changed for one key. Another
 // incident may have ended it earlier.
-func (t *liveIncident) moveEnd(before, after *standing) {
+func (t *liveIncident) moveEnd(before, after *progress) {
 	if after.Accepted > 0 {
 		t.ends[after.until.UnixNano()]++
 	}
@@ -329,15 +329,15 @@ func (r *Records) Committed(prev, next *keyring.Key, err error) {
 		if t == nil || !t.has(next.ID) {
 			continue // a job, or a closed incident, or the key will be counted
 		}
-		before, doubted := t.doubts[next.ID]
+		before, doubted := t.uncertain[next.ID]
 		if !doubted {
-			before = stand(prev, m.ID)
+			before = progressOf(prev, m.ID)
 		}
 		if err != nil {
-			t.doubts[next.ID] = before
+			t.uncertain[next.ID] = before
 			continue
 		}
-		after := stand(next, m.ID)
+		after := progressOf(next, m.ID)
 		t.count(next.ID, next, m.ID, before, after)
 		if !after.end().Equal(before.end()) {
 			t.changed, t.position = clock.Later(t.changed, next.Recorded), r.store.Feed().Position()

@@ -11,7 +11,7 @@
 // remembers the incident in the commit that changes it, so that a crash leaves each key done once.
 //
 // What the checklist says is never what the incident has done, but how its keys stand now, whoever
-// has changed them: stand (counts.go) judges one key. Each commit of a key that has the UID of an
+// has changed them: progressOf (counts.go) judges one key. Each commit of a key that has the UID of an
 // incident corrects the sum in memory. After a start, Count reads the keys once.
 //
 // Begin with incident.go, then counts.go and register.go.
