@@ -97,12 +97,12 @@ const (
 func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*engine, error) {
 	logger, writable := b.Logger(), b.WriteSafeReplicationState()
 	workers := newWorkers(logger)
-	doubts := fence.NewDoubts(logger)
+	access := fence.NewWriteAccess(logger)
 	b.mu.Lock()
 	former := b.former
 	b.mu.Unlock()
 
-	s, err := store.Open(ctx, store.Leading(storage, doubts), b.clock, b.rand, writable, func(o *store.Options) {
+	s, err := store.Open(ctx, store.Leading(storage, access), b.clock, b.rand, writable, func(o *store.Options) {
 		o.Former = former
 		if writable {
 			o.Refile = worker.NewQueue[string](workers.refile, maxRefile)
@@ -169,7 +169,7 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 	running := &background{workers, hooks, register}
 	var inCharge *fence.Fence
 	if writable {
-		inCharge = fence.New(s, b.clock, s.Feed().Position().Epoch, logger, doubts, func() { b.standDown(running, s) })
+		inCharge = fence.New(s, b.clock, s.Feed().Position().Epoch, logger, access, func() { b.standDown(running, s) })
 		inCharge.Superseded(ctx) // takes charge, now or when storage allows
 	}
 	return &engine{

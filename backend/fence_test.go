@@ -317,7 +317,7 @@ func TestAProcessThatMayNotWriteAnswersNothing(t *testing.T) {
 	until(t, "taking charge", func() bool {
 		m.clock.Advance(fence.Every)
 		m.request(logical.UpdateOperation, "verify", object{fieldAPIKey: token})
-		return !m.engineNow().fence.InDoubt()
+		return !m.engineNow().fence.WritesRefused()
 	})
 	m.wantCodes("VALID", token)
 }

@@ -147,7 +147,7 @@ func (b *Backend) verifyInput(ctx context.Context, c *call, in *input) (*logical
 	// If storage fails, the clients are answered all the same. Then a crash before the
 	// next use, or flush, would hide the source. SaveFirstUses has logged the error.
 	_ = c.uses.SaveFirstUses(ctx, c.firsts...)
-	if c.fence != nil && c.fence.InDoubt() {
+	if c.fence != nil && c.fence.WritesRefused() {
 		return nil, errSuperseded // the write has shown that another node may lead
 	}
 	return resp, err

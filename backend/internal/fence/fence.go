@@ -55,9 +55,9 @@ type Storage interface {
 	DropCharge(ctx context.Context, name string) error
 }
 
-// Doubts records whether storage accepts the writes of this node. It is made before the
-// storage that reports refused writes to it. Doubts is safe for concurrent use.
-type Doubts struct {
+// WriteAccess records whether storage accepts the writes of this node. It is made before the
+// storage that reports refused writes to it. WriteAccess is safe for concurrent use.
+type WriteAccess struct {
 	logger hclog.Logger
 	// refused counts the writes that were refused because this node does not lead. settled
 	// is the value that it had before this process last stored that it is in charge. While
@@ -66,33 +66,33 @@ type Doubts struct {
 	readOnly         atomic.Bool
 }
 
-// NewDoubts returns the Doubts of a node that is not in doubt.
-func NewDoubts(logger hclog.Logger) *Doubts { return &Doubts{logger: logger} }
+// NewWriteAccess returns the WriteAccess of a node whose writes have not been refused.
+func NewWriteAccess(logger hclog.Logger) *WriteAccess { return &WriteAccess{logger: logger} }
 
-// Doubt records that storage has refused a write because this node does not lead. Another
+// RecordRefusal records that storage has refused a write because this node does not lead. Another
 // node may lead, and this one may never learn of it. So the process answers nothing until
 // it has written.
-func (d *Doubts) Doubt() {
+func (d *WriteAccess) RecordRefusal() {
 	if d.refused.Add(1) == d.settled.Load()+1 {
 		d.logger.Warn("storage refused a write because this node does not lead; all requests are answered with 503 until a write succeeds")
 	}
 }
 
-// InDoubt reports whether a write was refused, and none has succeeded since with which this
+// WritesRefused reports whether a write was refused, and none has succeeded since with which this
 // process takes charge. It touches no storage.
-func (d *Doubts) InDoubt() bool { return d.refused.Load() != d.settled.Load() }
+func (d *WriteAccess) WritesRefused() bool { return d.refused.Load() != d.settled.Load() }
 
 // SetReadOnly records whether Vault refuses each write of this process, because it was started
 // after Vault was unsealed.
-func (d *Doubts) SetReadOnly(is bool) { d.readOnly.Store(is) }
+func (d *WriteAccess) SetReadOnly(is bool) { d.readOnly.Store(is) }
 
 // ReadOnly reports what was last recorded with SetReadOnly. It touches no storage.
-func (d *Doubts) ReadOnly() bool { return d.readOnly.Load() }
+func (d *WriteAccess) ReadOnly() bool { return d.readOnly.Load() }
 
 // Fence finds out whether this process is still in charge of one mount. It is safe for
 // concurrent use.
 type Fence struct {
-	*Doubts
+	*WriteAccess
 	storage Storage
 	clock   clock.Clock
 	boot    string
@@ -127,8 +127,8 @@ type look struct {
 // New returns the fence of a process. boot is the name of the process, which no other one
 // has. onOver is called once, when the process is superseded. Storage is neither read nor
 // written before the first call of Superseded.
-func New(s Storage, c clock.Clock, boot string, logger hclog.Logger, doubts *Doubts, onOver func()) *Fence {
-	f := &Fence{Doubts: doubts, storage: s, clock: c, boot: boot, logger: logger, onOver: onOver}
+func New(s Storage, c clock.Clock, boot string, logger hclog.Logger, access *WriteAccess, onOver func()) *Fence {
+	f := &Fence{WriteAccess: access, storage: s, clock: c, boot: boot, logger: logger, onOver: onOver}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	long := c.Elapsed() - 24*time.Hour
 	f.last.Store(&look{began: long, answered: long})
@@ -148,7 +148,7 @@ func (f *Fence) Over() bool { return f.last.Load().over }
 func (f *Fence) Superseded(ctx context.Context) bool {
 	now, l := f.clock.Elapsed(), f.last.Load()
 	if l.over || l.done == nil && now-l.began < Every {
-		return l.over || f.InDoubt()
+		return l.over || f.WritesRefused()
 	}
 	if l.done == nil {
 		next := &look{began: now, answered: l.answered, failing: l.failing, done: make(chan struct{})}
@@ -160,14 +160,14 @@ func (f *Fence) Superseded(ctx context.Context) bool {
 		}
 	}
 	if l.done == nil || l.failing || now-l.answered < Fresh || now-l.began >= Patience {
-		return l.over || f.InDoubt()
+		return l.over || f.WritesRefused()
 	}
 	select {
 	case <-l.done:
 	case <-ctx.Done():
 	case <-f.clock.After(Patience - (now - l.began)):
 	}
-	return f.Over() || f.InDoubt()
+	return f.Over() || f.WritesRefused()
 }
 
 // look reads storage, replaces l by its result, and closes l.done.
@@ -220,7 +220,7 @@ func (f *Fence) judge(ctx context.Context) (over bool, err error) {
 		// way: the other one may have ended since. Both try a higher number, and only the
 		// node that leads can write it.
 		number++
-	case there && !f.InDoubt():
+	case there && !f.WritesRefused():
 		return false, nil
 	}
 	// This also restores an entry that is gone, because a snapshot from before was

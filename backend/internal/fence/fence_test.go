@@ -102,7 +102,7 @@ func start(t *testing.T, n *names, c clock.Clock, boot string) *process {
 	t.Helper()
 	p := &process{t: t, over: make(chan struct{}, 9), log: &bytes.Buffer{}}
 	logger := hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: p.log})
-	p.Fence = New(n, c, boot, logger, NewDoubts(logger), func() { p.over <- struct{}{} })
+	p.Fence = New(n, c, boot, logger, NewWriteAccess(logger), func() { p.over <- struct{}{} })
 	t.Cleanup(p.Close)
 	if p.Superseded(t.Context()) {
 		t.Errorf("%s is superseded when it starts", boot)
@@ -334,8 +334,8 @@ func TestWhoIsRefusedAWriteForWantOfTheLeadIsInDoubt(t *testing.T) {
 	n, c := &names{}, clock.NewManual(time.Time{})
 	a := start(t, n, c, "a")
 	n.set(func() { n.noWrite = errStorage })
-	a.Doubt()
-	a.Doubt()
+	a.RecordRefusal()
+	a.RecordRefusal()
 	if !a.Superseded(t.Context()) || a.Over() {
 		t.Error("not in doubt at once, or over for good")
 	}
@@ -360,7 +360,7 @@ func TestWhoIsRefusedAWriteForWantOfTheLeadIsInDoubt(t *testing.T) {
 	if said := strings.Count(a.log.String(), "does not lead"); said != 1 {
 		t.Errorf("it is said %d times", said)
 	}
-	a.Doubt()
+	a.RecordRefusal()
 	if !a.Superseded(t.Context()) {
 		t.Error("not in doubt a second time")
 	}

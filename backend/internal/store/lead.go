@@ -19,12 +19,12 @@ var notLeading = []string{"node is not the leader", "leadership lost while commi
 // leading is the storage that Leading returns.
 type leading struct {
 	logical.Storage
-	doubts *fence.Doubts
+	access *fence.WriteAccess
 }
 
 // Leading returns s with one addition: d is told of each write that is refused because this
 // node does not lead, and whether Vault refuses all writes of this process.
-func Leading(s logical.Storage, d *fence.Doubts) logical.Storage { return &leading{s, d} }
+func Leading(s logical.Storage, d *fence.WriteAccess) logical.Storage { return &leading{s, d} }
 
 func (l *leading) Put(ctx context.Context, entry *logical.StorageEntry) error {
 	return l.observe(l.Storage.Put(ctx, entry))
@@ -34,18 +34,18 @@ func (l *leading) Delete(ctx context.Context, path string) error {
 	return l.observe(l.Storage.Delete(ctx, path))
 }
 
-// observe tells the Doubts what the result of a write says about this process. It returns err.
+// observe tells the WriteAccess what the result of a write says about this process. It returns err.
 func (l *leading) observe(err error) error {
 	if err == nil {
-		l.doubts.SetReadOnly(false)
+		l.access.SetReadOnly(false)
 		return nil
 	}
 	if strings.Contains(err.Error(), logical.ErrSetupReadOnly.Error()) {
-		l.doubts.SetReadOnly(true)
+		l.access.SetReadOnly(true)
 	}
 	for _, text := range notLeading {
 		if strings.Contains(err.Error(), text) {
-			l.doubts.Doubt()
+			l.access.RecordRefusal()
 		}
 	}
 	return err
