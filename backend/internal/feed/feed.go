@@ -15,9 +15,9 @@ const (
 	// Size is how many changes are remembered. A verifier that asks every second gets a
 	// reset only if more keys change in that second.
 	Size = 65_536
-	// maxDoubts is how many failed writes are remembered one by one. Any more count as a
-	// doubt about everything.
-	maxDoubts = 4096
+	// maxUncertainWrites is how many failed writes are remembered one by one. Any more count as an
+	// uncertain write of everything.
+	maxUncertainWrites = 4096
 	// firstRenewal is when a failed write is published for the second time.
 	firstRenewal = time.Second
 	// epochBytes is the length of the random part of an epoch.
@@ -30,9 +30,9 @@ type change struct {
 	role bool
 }
 
-// doubt is a failed write that may still take effect. since is when it failed, and next
+// uncertainWrite is a failed write that may still take effect. since is when it failed, and next
 // when it is published again, both on the elapsed clock.
-type doubt struct {
+type uncertainWrite struct {
 	since, next time.Duration
 }
 
@@ -65,11 +65,11 @@ type Feed struct {
 	// seq is the number of the last change, which is at (seq-1) % Size in ring.
 	seq  uint64
 	ring []change
-	// doubts has the failed writes by what they change. all, unless it is nil, is a doubt
-	// about every key and role. next is when the first of them is published again.
-	doubts map[change]doubt
-	all    *doubt
-	next   time.Duration
+	// uncertainWrites has the failed writes by what they change. all, unless it is nil, is a failed write
+	// of every key and role. next is when the first of them is published again.
+	uncertainWrites map[change]uncertainWrite
+	all             *uncertainWrite
+	next            time.Duration
 }
 
 // New returns a feed in an epoch of its own. elapsed returns the time since some fixed
@@ -80,7 +80,7 @@ func New(random io.Reader, elapsed func() time.Duration, settle time.Duration) (
 	if _, err := io.ReadFull(random, raw); err != nil {
 		return nil, fmt.Errorf("make an epoch of the feed: %w", err)
 	}
-	f := &Feed{elapsed: elapsed, settle: settle, start: hex.EncodeToString(raw), doubts: map[change]doubt{}}
+	f := &Feed{elapsed: elapsed, settle: settle, start: hex.EncodeToString(raw), uncertainWrites: map[change]uncertainWrite{}}
 	f.restart()
 	return f, nil
 }
@@ -111,27 +111,27 @@ type Channel struct {
 	role bool
 }
 
-// Changed publishes a change that is stored. It ends a doubt about the same key or role.
+// Changed publishes a change that is stored. It ends an uncertain write of the same key or role.
 func (c Channel) Changed(name string) {
 	f := c.feed
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	what := change{name, c.role}
-	delete(f.doubts, what)
+	delete(f.uncertainWrites, what)
 	f.publish(what)
 }
 
 // Unchanged is called for a stored write that makes no difference to verifiers. It
-// publishes the key or role only to end a doubt about it.
+// publishes the key or role only to end an uncertain write of it.
 func (c Channel) Unchanged(name string) {
 	f := c.feed
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	what := change{name, c.role}
-	if _, doubtful := f.doubts[what]; !doubtful {
+	if _, doubtful := f.uncertainWrites[what]; !doubtful {
 		return
 	}
-	delete(f.doubts, what)
+	delete(f.uncertainWrites, what)
 	f.publish(what)
 }
 
@@ -143,24 +143,24 @@ func (c Channel) Forgotten(name string) {
 	f.publish(change{name, c.role})
 }
 
-// Doubtful publishes a write that failed, now and again until it can no longer take effect.
-func (c Channel) Doubtful(name string) {
+// Uncertain publishes a write that failed, now and again until it can no longer take effect.
+func (c Channel) Uncertain(name string) {
 	f := c.feed
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	what := change{name, c.role}
 	f.publish(what)
 	now := f.elapsed()
-	d := doubt{since: now, next: now + firstRenewal}
-	if _, known := f.doubts[what]; !known && len(f.doubts) >= maxDoubts {
+	d := uncertainWrite{since: now, next: now + firstRenewal}
+	if _, known := f.uncertainWrites[what]; !known && len(f.uncertainWrites) >= maxUncertainWrites {
 		if f.all != nil {
 			d.next = f.all.next // so that further failures do not put it off
 		}
 		f.all = &d
 	} else {
-		f.doubts[what] = d
+		f.uncertainWrites[what] = d
 	}
-	if len(f.doubts) == 1 && f.all == nil || d.next < f.next {
+	if len(f.uncertainWrites) == 1 && f.all == nil || d.next < f.next {
 		f.next = d.next
 	}
 }
@@ -177,7 +177,7 @@ func (f *Feed) publish(c change) {
 
 // renew publishes the doubtful writes that are due. It needs the lock.
 func (f *Feed) renew() {
-	if len(f.doubts) == 0 && f.all == nil {
+	if len(f.uncertainWrites) == 0 && f.all == nil {
 		return
 	}
 	now := f.elapsed()
@@ -185,15 +185,15 @@ func (f *Feed) renew() {
 		return
 	}
 	f.next = now + f.settle
-	for what, d := range f.doubts {
+	for what, d := range f.uncertainWrites {
 		if d.next <= now {
 			f.publish(what)
 			if now-d.since >= f.settle {
-				delete(f.doubts, what)
+				delete(f.uncertainWrites, what)
 				continue
 			}
 			d.next = f.after(d, now)
-			f.doubts[what] = d
+			f.uncertainWrites[what] = d
 		}
 		f.next = min(f.next, d.next)
 	}
@@ -211,9 +211,9 @@ func (f *Feed) renew() {
 	f.next = min(f.next, f.all.next)
 }
 
-// after returns when a doubt that is published at now is published again: after as much
+// after returns when an uncertain write that is published at now is published again: after as much
 // time as has passed since the failure, and for the last time when settle is over.
-func (f *Feed) after(d doubt, now time.Duration) time.Duration {
+func (f *Feed) after(d uncertainWrite, now time.Duration) time.Duration {
 	return min(now+max(firstRenewal, now-d.since), d.since+f.settle)
 }
 

@@ -129,7 +129,7 @@ func TestAFailedWriteIsToldUntilItHasSettled(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		f, c := newFeed(t)
 		polls := rapid.SliceOfN(rapid.IntRange(1, 20_000), 1, 200).Draw(rt, "milliseconds between polls")
-		f.Keys().Doubtful("a")
+		f.Keys().Uncertain("a")
 		lookedUp := f.Position() // the lookup is at this moment, and again at each poll
 		told := 0
 		for _, ms := range polls {
@@ -159,7 +159,7 @@ func TestALateEffectIsToldSoon(t *testing.T) {
 	const poll = time.Second
 	for late := 100 * time.Millisecond; late < settle; late += 700 * time.Millisecond {
 		f, c := newFeed(t)
-		f.Keys().Doubtful("a")
+		f.Keys().Uncertain("a")
 		c.Advance(late) // the write takes effect now, unnoticed, right after a lookup
 		lookedUp := f.Since(f.Position()).Position
 		waited := time.Duration(0)
@@ -183,7 +183,7 @@ func TestASuccessfulWriteSettlesADoubt(t *testing.T) {
 		t.Errorf("nothing changed, and %v was told", d.Keys)
 	}
 	for _, settled := range []func(){func() { f.Keys().Changed("a") }, func() { f.Keys().Unchanged("a") }} {
-		f.Keys().Doubtful("a")
+		f.Keys().Uncertain("a")
 		at = f.Position()
 		settled()
 		if d := f.Since(at); !slices.Equal(d.Keys, []string{"a"}) {
@@ -203,7 +203,7 @@ func TestDoubtsAreBounded(t *testing.T) {
 	t.Parallel()
 	f, c := newFeed(t)
 	for i := range 10_000 {
-		f.Keys().Doubtful(fmt.Sprint(i))
+		f.Keys().Uncertain(fmt.Sprint(i))
 	}
 	at := f.Position()
 	resets := 0
@@ -230,13 +230,13 @@ func TestDoubtsBeyondTheBoundDoNotPutEachOtherOff(t *testing.T) {
 	t.Parallel()
 	f, c := newFeed(t)
 	for i := range 5000 {
-		f.Keys().Doubtful(fmt.Sprint(i))
+		f.Keys().Uncertain(fmt.Sprint(i))
 	}
 	at := f.Position()
 	resets := 0
 	for i := range 100 {
 		c.Advance(500 * time.Millisecond)
-		f.Keys().Doubtful(fmt.Sprint("more", i))
+		f.Keys().Uncertain(fmt.Sprint("more", i))
 		d := f.Since(at)
 		if d.Reset {
 			resets++

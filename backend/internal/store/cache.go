@@ -59,8 +59,8 @@ type listener[K comparable] interface {
 	Changed(key K)
 	// Unchanged is called for a stored write that makes no difference to verifiers.
 	Unchanged(key K)
-	// Doubtful is called for a write that failed, but may still take effect.
-	Doubtful(key K)
+	// Uncertain is called for a write that failed, but may still take effect.
+	Uncertain(key K)
 	// Forgotten is called for a write of another node.
 	Forgotten(key K)
 }
@@ -70,7 +70,7 @@ type discard[K comparable] struct{}
 
 func (discard[K]) Changed(K)   {}
 func (discard[K]) Unchanged(K) {}
-func (discard[K]) Doubtful(K)  {}
+func (discard[K]) Uncertain(K) {}
 func (discard[K]) Forgotten(K) {}
 
 type stripe[K comparable, V any] struct {
@@ -78,9 +78,9 @@ type stripe[K comparable, V any] struct {
 	writes  uint64
 	entries *simplelru.LRU[K, held[V]]
 	weight  int
-	// doubts has the keys whose last write failed. Each maps to the time until which what
+	// uncertainWrites has the keys whose last write failed. Each maps to the time until which what
 	// is read of it is not cached.
-	doubts map[K]time.Duration
+	uncertainWrites map[K]time.Duration
 	// hits and misses count the look-ups.
 	hits, misses uint64
 }
@@ -148,7 +148,7 @@ func (c *cache[K, V]) readingIn(key K, checked uint64) (fill func(V)) {
 	return func(v V) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.writes == before && !c.doubtful(s, key) {
+		if s.writes == before && !c.isUncertain(s, key) {
 			c.add(s, key, held[V]{v, checked})
 		}
 	}
@@ -176,7 +176,7 @@ func (w write[K, V]) stored(v V, changed bool) {
 	s := w.cache.stripe(w.key)
 	s.mu.Lock()
 	s.writes++
-	delete(s.doubts, w.key)
+	delete(s.uncertainWrites, w.key)
 	w.cache.add(s, w.key, held[V]{v, w.cache.round.Load()})
 	s.mu.Unlock()
 	if changed {
@@ -192,26 +192,26 @@ func (w write[K, V]) done(err error) {
 	s.mu.Lock()
 	s.writes++
 	w.cache.drop(s, w.key)
-	delete(s.doubts, w.key)
+	delete(s.uncertainWrites, w.key)
 	if err == nil {
 		s.mu.Unlock()
 		w.cache.writes.Changed(w.key)
 		return
 	}
 	now := w.cache.elapsed()
-	maps.DeleteFunc(s.doubts, func(_ K, end time.Duration) bool { return end <= now })
-	if s.doubts == nil {
-		s.doubts = map[K]time.Duration{}
+	maps.DeleteFunc(s.uncertainWrites, func(_ K, end time.Duration) bool { return end <= now })
+	if s.uncertainWrites == nil {
+		s.uncertainWrites = map[K]time.Duration{}
 	}
-	s.doubts[w.key] = now + settle
+	s.uncertainWrites[w.key] = now + settle
 	s.mu.Unlock()
-	w.cache.writes.Doubtful(w.key)
+	w.cache.writes.Uncertain(w.key)
 }
 
-// doubtful reports whether a failed write of key may still take effect. The
+// isUncertain reports whether a failed write of key may still take effect. The
 // stripe is locked.
-func (c *cache[K, V]) doubtful(s *stripe[K, V], key K) bool {
-	end, ok := s.doubts[key]
+func (c *cache[K, V]) isUncertain(s *stripe[K, V], key K) bool {
+	end, ok := s.uncertainWrites[key]
 	return ok && c.elapsed() < end
 }
 

@@ -108,7 +108,7 @@ func (s *Store) Config(ctx context.Context) (Config, error) {
 		if _, err := s.get(ctx, configPath, &c); err != nil {
 			return Config{}, err
 		}
-		if s.clock.Elapsed() < s.configDoubt {
+		if s.clock.Elapsed() < s.configUncertainUntil {
 			return c.Config, nil
 		}
 		s.remember(&c.Config)
@@ -130,11 +130,11 @@ func (s *Store) UpdateConfig(ctx context.Context, change func(*Config) error) er
 	}
 	s.config = nil
 	if err := s.put(ctx, configPath, c); err != nil {
-		s.configDoubt = s.clock.Elapsed() + settle
+		s.configUncertainUntil = s.clock.Elapsed() + settle
 		return err
 	}
 	s.remember(&c.Config)
-	s.configDoubt = 0
+	s.configUncertainUntil = 0
 	return nil
 }
 

@@ -61,8 +61,8 @@ type Store struct {
 
 	configMu sync.Mutex
 	config   *Config
-	// configDoubt is until when a failed write of the configuration may still take effect.
-	configDoubt time.Duration
+	// configUncertainUntil is until when a failed write of the configuration may still take effect.
+	configUncertainUntil time.Duration
 	// keepsNetworks is that of the configuration, for callers that must not wait for it.
 	keepsNetworks atomic.Bool
 

@@ -39,15 +39,15 @@ type summarizer struct {
 	next   listener[string]
 }
 
-// errDoubtful tells the cache of summaries that a write of a key has failed.
-var errDoubtful = errors.New("the write may still take effect")
+// errUncertain tells the cache of summaries that a write of a key has failed.
+var errUncertain = errors.New("the write may still take effect")
 
 func (o summarizer) Changed(id string)   { o.renew(id); o.next.Changed(id) }
 func (o summarizer) Unchanged(id string) { o.renew(id); o.next.Unchanged(id) }
 
-func (o summarizer) Doubtful(id string) {
-	o.caches.summaries.writing(id).done(errDoubtful)
-	o.next.Doubtful(id)
+func (o summarizer) Uncertain(id string) {
+	o.caches.summaries.writing(id).done(errUncertain)
+	o.next.Uncertain(id)
 }
 
 func (o summarizer) Forgotten(id string) {
