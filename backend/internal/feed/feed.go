@@ -54,8 +54,8 @@ type Delta struct {
 
 // Feed is the feed of one mount. It is safe for concurrent use.
 type Feed struct {
-	elapsed func() time.Duration
-	settle  time.Duration
+	elapsed       func() time.Duration
+	maxWriteDelay time.Duration
 	// start is the random part of every epoch of this feed.
 	start string
 
@@ -73,14 +73,14 @@ type Feed struct {
 }
 
 // New returns a feed in an epoch of its own. elapsed returns the time since some fixed
-// moment, and settle is the time after which a write that failed can no longer take effect.
+// moment, and maxWriteDelay is the time after which a write that failed can no longer take effect.
 // New fails if random does.
-func New(random io.Reader, elapsed func() time.Duration, settle time.Duration) (*Feed, error) {
+func New(random io.Reader, elapsed func() time.Duration, maxWriteDelay time.Duration) (*Feed, error) {
 	raw := make([]byte, epochBytes)
 	if _, err := io.ReadFull(random, raw); err != nil {
 		return nil, fmt.Errorf("make an epoch of the feed: %w", err)
 	}
-	f := &Feed{elapsed: elapsed, settle: settle, start: hex.EncodeToString(raw), uncertainWrites: map[change]uncertainWrite{}}
+	f := &Feed{elapsed: elapsed, maxWriteDelay: maxWriteDelay, start: hex.EncodeToString(raw), uncertainWrites: map[change]uncertainWrite{}}
 	f.restart()
 	return f, nil
 }
@@ -184,11 +184,11 @@ func (f *Feed) renew() {
 	if now < f.next {
 		return
 	}
-	f.next = now + f.settle
+	f.next = now + f.maxWriteDelay
 	for what, d := range f.uncertainWrites {
 		if d.next <= now {
 			f.publish(what)
-			if now-d.since >= f.settle {
+			if now-d.since >= f.maxWriteDelay {
 				delete(f.uncertainWrites, what)
 				continue
 			}
@@ -202,7 +202,7 @@ func (f *Feed) renew() {
 	}
 	if f.all.next <= now {
 		f.restart()
-		if now-f.all.since >= f.settle {
+		if now-f.all.since >= f.maxWriteDelay {
 			f.all = nil
 			return
 		}
@@ -212,9 +212,9 @@ func (f *Feed) renew() {
 }
 
 // after returns when an uncertain write that is published at now is published again: after as much
-// time as has passed since the failure, and for the last time when settle is over.
+// time as has passed since the failure, and for the last time when maxWriteDelay is over.
 func (f *Feed) after(d uncertainWrite, now time.Duration) time.Duration {
-	return min(now+max(firstRenewal, now-d.since), d.since+f.settle)
+	return min(now+max(firstRenewal, now-d.since), d.since+f.maxWriteDelay)
 }
 
 // Position returns the present place in the feed. A key or role that is read after this

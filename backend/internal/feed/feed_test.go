@@ -20,12 +20,12 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/feed"
 )
 
-const settle = time.Minute
+const maxWriteDelay = time.Minute
 
 func newFeed(t testing.TB) (*feed.Feed, *clock.Manual) {
 	t.Helper()
 	c := clock.NewManual(time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC))
-	f, err := feed.New(rand.Reader, c.Elapsed, settle)
+	f, err := feed.New(rand.Reader, c.Elapsed, maxWriteDelay)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -140,11 +140,11 @@ func TestAFailedWriteIsToldUntilItHasSettled(t *testing.T) {
 			}
 			lookedUp = d.Position
 		}
-		over := c.Elapsed() >= settle
+		over := c.Elapsed() >= maxWriteDelay
 		if told > 8 {
 			rt.Fatalf("one failed write was told %d times", told)
 		}
-		c.Advance(settle)
+		c.Advance(maxWriteDelay)
 		if d := f.Since(lookedUp); slices.Contains(d.Keys, "a") == over {
 			rt.Fatalf("after the time to settle: %+v; it was told before: %t", d, over)
 		}
@@ -157,7 +157,7 @@ func TestAFailedWriteIsToldUntilItHasSettled(t *testing.T) {
 func TestALateEffectIsToldSoon(t *testing.T) {
 	t.Parallel()
 	const poll = time.Second
-	for late := 100 * time.Millisecond; late < settle; late += 700 * time.Millisecond {
+	for late := 100 * time.Millisecond; late < maxWriteDelay; late += 700 * time.Millisecond {
 		f, c := newFeed(t)
 		f.Keys().Uncertain("a")
 		c.Advance(late) // the write takes effect now, unnoticed, right after a lookup
@@ -190,7 +190,7 @@ func TestASuccessfulWriteSettlesADoubt(t *testing.T) {
 			t.Errorf("the write after a doubtful one was told as %v", d.Keys)
 		}
 		at = f.Position()
-		c.Advance(2 * settle)
+		c.Advance(2 * maxWriteDelay)
 		if d := f.Since(at); len(d.Keys) > 0 {
 			t.Errorf("a doubt that is settled was told again: %v", d.Keys)
 		}
@@ -246,7 +246,7 @@ func TestDoubtsBeyondTheBoundDoNotPutEachOtherOff(t *testing.T) {
 	if resets < 20 {
 		t.Errorf("%d resets in 50 seconds", resets)
 	}
-	c.Advance(settle)
+	c.Advance(maxWriteDelay)
 	if d := f.Since(at); !d.Reset {
 		t.Error("the last ones were not told when they had settled")
 	}
@@ -279,10 +279,10 @@ func TestLastOf(t *testing.T) {
 func TestWithoutRandomnessThereIsNoFeed(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("no entropy")
-	if _, err := feed.New(iotest.ErrReader(broken), func() time.Duration { return 0 }, settle); !errors.Is(err, broken) {
+	if _, err := feed.New(iotest.ErrReader(broken), func() time.Duration { return 0 }, maxWriteDelay); !errors.Is(err, broken) {
 		t.Errorf("%v", err)
 	}
-	if _, err := feed.New(io.LimitReader(strings.NewReader("short"), 5), func() time.Duration { return 0 }, settle); err == nil {
+	if _, err := feed.New(io.LimitReader(strings.NewReader("short"), 5), func() time.Duration { return 0 }, maxWriteDelay); err == nil {
 		t.Error("a feed with five bytes of randomness")
 	}
 }

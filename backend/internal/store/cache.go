@@ -17,9 +17,9 @@ import (
 // own share of the limit.
 const cacheStripes = 64
 
-// settle is how long a failed write may still take effect. It was sent, and nobody knows
+// maxWriteDelay is how long a failed write may still take effect. It was sent, and nobody knows
 // whether it will arrive; Vault ends its own storage operations long before.
-const settle = time.Minute
+const maxWriteDelay = time.Minute
 
 // cache is a bounded cache in front of storage. It never keeps a value that is older than
 // the last write.
@@ -29,7 +29,7 @@ const settle = time.Minute
 // there was none in the meantime.
 //
 // A write that failed may take effect later all the same. Until the next write of the entry
-// succeeds, or settle has passed, the entry is read from storage each time.
+// succeeds, or maxWriteDelay has passed, the entry is read from storage each time.
 //
 // Every write of an entry goes through its cache, which reports it to a listener. So no
 // write can be missing in the feed of changes.
@@ -203,7 +203,7 @@ func (w write[K, V]) done(err error) {
 	if s.uncertainWrites == nil {
 		s.uncertainWrites = map[K]time.Duration{}
 	}
-	s.uncertainWrites[w.key] = now + settle
+	s.uncertainWrites[w.key] = now + maxWriteDelay
 	s.mu.Unlock()
 	w.cache.writes.Uncertain(w.key)
 }

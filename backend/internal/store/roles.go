@@ -130,7 +130,7 @@ func (s *Store) UpdateConfig(ctx context.Context, change func(*Config) error) er
 	}
 	s.config = nil
 	if err := s.put(ctx, configPath, c); err != nil {
-		s.configUncertainUntil = s.clock.Elapsed() + settle
+		s.configUncertainUntil = s.clock.Elapsed() + maxWriteDelay
 		return err
 	}
 	s.remember(&c.Config)

@@ -86,7 +86,7 @@ func sharedWith(former *Store, c clock.Clock, rand io.Reader) (*shared, error) {
 	if former != nil {
 		return former.shared, nil
 	}
-	changes, err := feed.New(rand, c.Elapsed, settle)
+	changes, err := feed.New(rand, c.Elapsed, maxWriteDelay)
 	if err != nil {
 		return nil, err
 	}
