@@ -228,7 +228,7 @@ func TestAnOutageOfVaultIsNoFinding(t *testing.T) {
 			r.clock.Advance(d)
 			r.mount = r.crash()
 		},
-		"asleep": func(r *rated, d time.Duration) { r.clock.Leap(d) },
+		"asleep": func(r *rated, d time.Duration) { r.clock.Jump(d) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -705,7 +705,7 @@ func TestACodeLivesForTheOverlapThatBeganWithIt(t *testing.T) {
 }
 
 // TestALeapOfTheClockTakesNoClaimAlong checks that the only copy of a key is not removed
-// after a leap of the clock, until it is known which time is right.
+// after a jump of the clock, until it is known which time is right.
 func TestALeapOfTheClockTakesNoClaimAlong(t *testing.T) {
 	t.Parallel()
 	for name, tick := range map[string]func(m *mount) error{
@@ -722,11 +722,11 @@ func TestALeapOfTheClockTakesNoClaimAlong(t *testing.T) {
 			m.passDelivering(61 * time.Minute)
 			code := b.code(t, 2)
 			m.delivered()
-			m.clock.Leap(26 * time.Hour)
+			m.clock.Jump(26 * time.Hour)
 			if err := tick(m); err != nil {
 				t.Fatal(err)
 			}
-			m.clock.Leap(-26 * time.Hour)
+			m.clock.Jump(-26 * time.Hour)
 			m.wantCodes("VALID", text(t, m.write("claim", object{"code": code})[fieldAPIKey]))
 		})
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // TestAClockThatIsAheadAtTheStartDeletesNoEvidenceInSecret starts the engine while the wall clock
-// is 500 days ahead, so that no leap is noticed. If that is set right within an hour, nothing is
+// is 500 days ahead, so that no jump is noticed. If that is set right within an hour, nothing is
 // lost. If it takes longer, complete_since says from when on the evidence is complete.
 func TestAClockThatIsAheadAtTheStartDeletesNoEvidenceInSecret(t *testing.T) {
 	t.Parallel()
@@ -37,12 +37,12 @@ func TestAClockThatIsAheadAtTheStartDeletesNoEvidenceInSecret(t *testing.T) {
 				}
 			}
 			tick()
-			m.clock.Leap(ahead)
+			m.clock.Jump(ahead)
 			m = m.reopen()
 			for range tc.wrong / (10 * time.Minute) {
 				tick()
 			}
-			m.clock.Leap(-ahead)
+			m.clock.Jump(-ahead)
 			m = m.reopen()
 			lines, since := m.evidence(nil)
 			lastEnd := epoch.Add(2 * time.Hour)

@@ -30,10 +30,10 @@ func TestTheWorkOfAnIncidentWaitsForNoTick(t *testing.T) {
 }
 
 // TestAnInterruptedIncidentGoesOnFirst checks that after a restart, the first tick continues the
-// work of an incident, also while another key that is due takes long, or if the clock has leapt.
+// work of an incident, also while another key that is due takes long, or if the clock has jumped.
 func TestAnInterruptedIncidentGoesOnFirst(t *testing.T) {
 	t.Parallel()
-	for name, leap := range map[string]time.Duration{"another key takes long": 0, "the clock has leapt": 3 * time.Hour} {
+	for name, jump := range map[string]time.Duration{"another key takes long": 0, "the clock has leapt": 3 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			former, failing := leakyMount(t)
@@ -49,7 +49,7 @@ func TestAnInterruptedIncidentGoesOnFirst(t *testing.T) {
 
 			storage := storetest.NewFaulty(former.memory)
 			m := newMountOn(t, former.memory, storage, clock.NewManual(former.clock.Now().Add(30*time.Hour)))
-			m.clock.Leap(leap)
+			m.clock.Jump(jump)
 			refused, ticked := make(chan struct{}), make(chan error, 1)
 			storage.Before(func(op storetest.Op) {
 				if op.Path == due {
@@ -70,7 +70,7 @@ func TestAnInterruptedIncidentGoesOnFirst(t *testing.T) {
 // from a wall clock that is a month ahead. Incidents that end versions at once do not wait.
 func TestALeapOfTheClockMakesNoOverlapLonger(t *testing.T) {
 	t.Parallel()
-	const leap = 30 * 24 * time.Hour
+	const jump = 30 * 24 * time.Hour
 	former, failing := leakyMount(t)
 	former.role(nil)
 	leaked := map[string]string{}
@@ -84,7 +84,7 @@ func TestALeapOfTheClockMakesNoOverlapLonger(t *testing.T) {
 	}
 
 	m := newMountOn(t, former.memory, former.memory, clock.NewManual(former.clock.Now().Add(time.Minute)))
-	m.clock.Leap(leap)
+	m.clock.Jump(jump)
 	if err := m.engineNow().tick(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func TestALeapOfTheClockMakesNoOverlapLonger(t *testing.T) {
 	if state := m.read("incidents/rotate")["state"]; state != "working" {
 		t.Errorf("while the clock is wrong, the incident with an overlap becomes %v", state)
 	}
-	m.clock.Leap(-leap)
+	m.clock.Jump(-jump)
 	for range 4 {
 		m.clock.Advance(time.Minute)
 		if err := m.engineNow().tick(t.Context()); err != nil {

@@ -30,9 +30,9 @@ func TestAResumedIncidentTouchesNothingMadeSince(t *testing.T) {
 			if i := m.write("incidents/i", object{"role": "r", "mode": "replace"}); number(t, i["failed"]) != 1 {
 				t.Fatalf("the incident is %v", i)
 			}
-			m.clock.Leap(tt.before)
+			m.clock.Jump(tt.before)
 			fresh := m.key("globex", nil)
-			m.clock.Leap(tt.after)
+			m.clock.Jump(tt.after)
 			m.write("incidents/i", object{"action": "resume"})
 			m.write("incidents/i", object{"action": "resume"})
 			m.wantCodes("COMPROMISED VALID", leaked, fresh)

@@ -231,7 +231,7 @@ func TestAnOverlapThatAnotherIncidentCutsShortHoldsNothingUp(t *testing.T) {
 	m.key("acme", nil)
 	m.write("incidents/first", object{"mode": "rotate", "keys": "acme", "overlap_period": "3h"})
 	m.write("incidents/worse", object{"mode": "end", "role": "r"})
-	m.clock.Leap(-time.Hour)
+	m.clock.Jump(-time.Hour)
 	if a := m.send(logical.UpdateOperation, "incidents/worse", object{"action": "close", "force": true, "reason": "a drill"}); a.status != http.StatusOK {
 		t.Errorf("an incident without a version that is accepted cannot be closed: %v", a)
 	}

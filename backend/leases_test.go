@@ -175,7 +175,7 @@ func TestALeaseOutlivesAClockThatWasSetBack(t *testing.T) {
 	v1, id, lease1 := m.lease()
 	m.clock.Advance(30 * time.Minute)
 	m.renew(lease1, 0)
-	m.clock.Leap(-2 * time.Hour)
+	m.clock.Jump(-2 * time.Hour)
 	m.renew(lease1, 0)
 	m.wantCodes("VALID", v1)
 	v2, _ := m.rotateLeased(id, nil)

@@ -200,7 +200,7 @@ func playModel(x *modelMachine) {
 			one(verb, x.reload, x.breakStorage, x.breakStorage, x.remove, x.advance)()
 			x.redeem()
 		}, x.redeem, x.redeem, x.handOver),
-		"advance": x.advance, "pass": pass, "pass again": pass, "leap": x.leap, "restart": x.reload, "break storage": x.breakStorage, "tick": x.tick,
+		"advance": x.advance, "pass": pass, "pass again": pass, "leap": x.jump, "restart": x.reload, "break storage": x.breakStorage, "tick": x.tick,
 	} {
 		actions[name] = func(*rapid.T) { do() }
 	}

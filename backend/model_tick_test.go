@@ -59,8 +59,8 @@ func (x *modelMachine) advance() {
 	x.calm += d
 }
 
-func (x *modelMachine) leap() {
-	x.m.clock.Leap(rapid.SampledFrom([]time.Duration{-30 * time.Hour, -2 * time.Hour, -10 * time.Minute, 10 * time.Minute, 3 * time.Hour}).Draw(x.T, "by"))
+func (x *modelMachine) jump() {
+	x.m.clock.Jump(rapid.SampledFrom([]time.Duration{-30 * time.Hour, -2 * time.Hour, -10 * time.Minute, 10 * time.Minute, 3 * time.Hour}).Draw(x.T, "by"))
 	x.passCut()
 	x.calm = -72 * time.Hour
 }
@@ -70,7 +70,7 @@ func (x *modelMachine) tick() {
 	crash, running := x.begin(), maps.Clone(x.jobs)
 	sweep := rapid.IntRange(0, 3).Draw(x.T, "sweep") == 0
 	elapsed := x.m.clock.Elapsed()
-	if leapt := x.now().Sub(x.wall) - (elapsed - x.elapsed); leapt.Abs() > time.Hour {
+	if jumped := x.now().Sub(x.wall) - (elapsed - x.elapsed); jumped.Abs() > time.Hour {
 		x.suspended = elapsed + 110*time.Second
 	}
 	x.wall, x.elapsed = x.now(), elapsed

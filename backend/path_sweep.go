@@ -39,12 +39,12 @@ func (b *Backend) sweep(ctx context.Context, c *call) (*logical.Response, error)
 		return nil, err
 	}
 	sum, err := c.ticker.Sweep(ctx)
-	suspended := errors.Is(err, jobs.ErrClockLeapt)
+	suspended := errors.Is(err, jobs.ErrClockJumped)
 	if err != nil && !suspended {
 		return nil, err
 	}
 	if suspended {
-		c.warn(jobs.ErrClockLeapt.Error())
+		c.warn(jobs.ErrClockJumped.Error())
 	} else if err := c.bulk.Run(ctx); err != nil {
 		return nil, err
 	}

@@ -296,7 +296,7 @@ func TestAPanicInOneKeyDoesNotStopTheOthers(t *testing.T) {
 
 func TestALeapOfTheClockSuspendsAutomation(t *testing.T) {
 	t.Parallel()
-	for _, leap := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
+	for _, jump := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
 		m := newMount(t)
 		m.role(object{"rotation_period": "90m", "overlap_period": "30m"})
 		m.clock.Advance(3 * time.Hour)
@@ -304,15 +304,15 @@ func TestALeapOfTheClockSuspendsAutomation(t *testing.T) {
 		m.key("acme", nil)
 		m.clock.Advance(time.Minute)
 		m.tick()
-		m.clock.Leap(leap)
+		m.clock.Jump(jump)
 		if got := m.sweep(); got["suspended"] != true {
-			t.Errorf("after a leap of %s sweep answers %v", leap, got)
+			t.Errorf("after a leap of %s sweep answers %v", jump, got)
 		}
 		for i, want := range []string{"suspended", ""} {
 			m.clock.Advance(time.Minute)
 			_, err := m.engineNow().ticker.Tick(t.Context())
 			if got := fmt.Sprint(err); (want == "") != (err == nil) || !strings.Contains(got, want) {
-				t.Errorf("tick %d after a leap of %s says %v", i+1, leap, err)
+				t.Errorf("tick %d after a leap of %s says %v", i+1, jump, err)
 			}
 			if err != nil && m.current("acme") != 1 {
 				t.Errorf("the key was rotated while automation was suspended")
@@ -331,7 +331,7 @@ func TestALeapOfTheClockSuspendsAutomation(t *testing.T) {
 	m.key("acme", nil)
 	for range 100 { // a clock that is adjusted in small steps
 		m.clock.Advance(time.Minute)
-		m.clock.Leap(30 * time.Second)
+		m.clock.Jump(30 * time.Second)
 		m.tick()
 	}
 	if m.current("acme") != 2 {
@@ -347,7 +347,7 @@ func TestTimeNeverRunsBelowWhatWasRecorded(t *testing.T) {
 	m.role(object{"overlap_period": "1h"})
 	m.clock.Advance(10 * time.Hour)
 	v1 := m.key("acme", nil)
-	m.clock.Leap(-5 * time.Hour)
+	m.clock.Jump(-5 * time.Hour)
 	a := m.write("rotate/acme", nil)
 	if a["overlap_ends"] != "2026-01-05T11:00:00Z" {
 		t.Errorf("the overlap ends at %v, want an hour after the latest that was recorded", a["overlap_ends"])

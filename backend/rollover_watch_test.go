@@ -164,7 +164,7 @@ func TestAnEventMadeWhileOthersAreCopiedKeepsTheirOrder(t *testing.T) {
 	m.patch("keys/acme", object{"enabled": false})
 	m.clock.Advance(90 * time.Second)
 	m.wantTold("rollover.r", "rollover.reminder") // copies the events
-	m.clock.Leap(-time.Minute)
+	m.clock.Jump(-time.Minute)
 	m.patch("keys/acme", object{"enabled": true})
 	var last string
 	for _, e := range slices.Backward(list(t, m.read("history/acme")["transitions"])) {

@@ -126,7 +126,7 @@ func atScale(tb testing.TB, n int) *scaled {
 		s.importKeys("hourly", name, d)
 		c.Advance(time.Hour)
 		// Keys that are due at the same moment are spread over several minutes, with at
-		// most 5,000 in each. If the clock leapt over all of them, the engine would spread
+		// most 5,000 in each. If the clock jumped over all of them, the engine would spread
 		// them again, as after an outage.
 		s.measure(fmt.Sprintf("tick, %d due", d), "key due", d, func() {
 			for range d/5_000 + 2 {

@@ -59,7 +59,7 @@ func (w *historyWriter) run(ctx context.Context) error {
 		select {
 		case one := <-w.events.queue.Items():
 			err := panics.Guard(func() error { return w.write(ctx, one) })
-			if errors.Is(err, jobs.ErrClockLeapt) {
+			if errors.Is(err, jobs.ErrClockJumped) {
 				again = append(again, one)
 				continue
 			}
@@ -125,7 +125,7 @@ func (w *historyWriter) judgeExchange(ctx context.Context, one useEvent) error {
 // writeFinding writes a finding into the history of its key. If the finding says that a version was
 // used after its end, but the version is accepted, it is dropped: the version was restored since, or
 // had only seemed to end, because the wall clock was wrong. While nobody knows which time is right,
-// the error is jobs.ErrClockLeapt, and the finding has to wait.
+// the error is jobs.ErrClockJumped, and the finding has to wait.
 func (w *historyWriter) writeFinding(ctx context.Context, one useEvent) error {
 	accepted := false
 	err := w.keeper.Emit(ctx, one.keyID, actorAnomaly, func(k *keyring.Key, r *role.Role, c keyring.Cause) bool {
@@ -136,9 +136,9 @@ func (w *historyWriter) writeFinding(ctx context.Context, one useEvent) error {
 	if err != nil || !accepted {
 		return err
 	}
-	// After a leap of minutes, the key was judged by the time before it.
+	// After a jump of minutes, the key was judged by the time before it.
 	if now := w.store.Now(); !w.store.Wall.Trusted() || w.store.Wall.Bound(now).Before(now) {
-		return jobs.ErrClockLeapt
+		return jobs.ErrClockJumped
 	}
 	w.events.detector.Retract(one.finding)
 	return nil

@@ -12,7 +12,7 @@ import (
 )
 
 // tick does the work of each minute: Ticker.Tick does what is due for keys, and the rest is
-// upkeep. If the wall clock has leapt, it changes no claims, and only those keys that leaked, and
+// upkeep. If the wall clock has jumped, it changes no claims, and only those keys that leaked, and
 // it stores what was counted. What that shows about a key is noted in its history with the right
 // time, see Keeper.Note.
 func (e *engine) tick(ctx context.Context) error {
@@ -26,7 +26,7 @@ func (e *engine) tick(ctx context.Context) error {
 	if opened == nil {
 		e.fence.Tidy(ctx)
 	}
-	if errors.Is(err, jobs.ErrClockLeapt) { // logged once, when it leapt
+	if errors.Is(err, jobs.ErrClockJumped) { // logged once, when it jumped
 		return errors.Join(resumed, opened, e.flush(ctx))
 	}
 	return errors.Join(err, e.flush(ctx), e.endClaims(ctx), e.incidents.Tick(ctx), e.evidence.Tend(ctx))

@@ -153,9 +153,9 @@ func TestDeadlinesHoldToTheMillisecondWithoutATick(t *testing.T) {
 	m.clock.Advance(time.Millisecond)
 	m.wantCodes("RETIRED VALID", v1, v2)
 	m.sweep()
-	m.clock.Leap(-30 * time.Minute) // what has ended is not accepted again
+	m.clock.Jump(-30 * time.Minute) // what has ended is not accepted again
 	m.wantCodes("RETIRED VALID", v1, v2)
-	m.clock.Leap(30 * time.Minute)
+	m.clock.Jump(30 * time.Minute)
 	m.clock.Advance(3*time.Hour - time.Millisecond)
 	m.wantCodes("RETIRED VALID", v1, v2)
 	m.clock.Advance(time.Millisecond)

@@ -26,12 +26,12 @@ func TestAKeyRotatesInTimeAfterAWrongClock(t *testing.T) {
 			m.write("webhooks/ops", object{"url": "https://ops.example/"})
 			m.role(object{"rotation_period": "24h", "overlap_period": "1h"})
 			m.key("acme", nil)
-			m.clock.Leap(ahead)
+			m.clock.Jump(ahead)
 			m.tell() // stores the key once more, because its events are on their way
-			m.clock.Leap(-ahead)
+			m.clock.Jump(-ahead)
 			m = after(m)
 			m.engineNow().workers.refile.Stop(clock.System().After)
-			for range 3 { // the first ones find that the clock has leapt
+			for range 3 { // the first ones find that the clock has jumped
 				m.clock.Advance(time.Minute)
 				_, _ = m.engineNow().ticker.Tick(t.Context())
 			}

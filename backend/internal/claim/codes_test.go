@@ -274,7 +274,7 @@ func TestARedemptionThatFailedIsTriedAgainInItsLife(t *testing.T) {
 	if _, err := r.Redeem(t.Context(), code, "", 0); !errors.Is(err, ErrUnknown) {
 		t.Errorf("redeemed past its life: %v", err)
 	}
-	r.clock.Leap(-time.Minute)
+	r.clock.Jump(-time.Minute)
 	if _, err := r.Redeem(t.Context(), code, "", 0); err != nil {
 		t.Errorf("in its life: %v", err)
 	}

@@ -80,8 +80,8 @@ func (m *Manual) Advance(d time.Duration) {
 	m.deliver()
 }
 
-// Leap sets the wall clock by d, back or forward, while no time passes.
-func (m *Manual) Leap(d time.Duration) {
+// Jump sets the wall clock by d, back or forward, while no time passes.
+func (m *Manual) Jump(d time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.now = m.now.Add(d)

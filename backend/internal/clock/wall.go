@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// maxLeap is the difference between the wall clock and the time that has passed from which
+	// maxJump is the difference between the wall clock and the time that has passed from which
 	// on the wall clock is not trusted.
-	maxLeap = time.Hour
+	maxJump = time.Hour
 	// settling is how long it then has to run evenly before it is trusted again: two ticks, which may
 	// come a little early.
 	settling = 110 * time.Second
@@ -33,7 +33,7 @@ type Wall struct {
 	last, trusted reading
 	// doubted is until when the wall clock is not trusted, by Elapsed.
 	doubted time.Duration
-	// even is when the wall clock last leapt, or was first looked at, by Elapsed.
+	// even is when the wall clock last jumped, or was first looked at, by Elapsed.
 	even time.Duration
 }
 
@@ -50,36 +50,36 @@ func NewWall(c Clock) *Wall {
 }
 
 // Check is called at least once a minute. It reports whether the wall clock can be trusted, and
-// whether it has leapt by more than an hour since the last call.
-func (w *Wall) Check() (trusted, leapt bool) {
+// whether it has jumped by more than an hour since the last call.
+func (w *Wall) Check() (trusted, jumped bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := reading{w.clock.Now(), w.clock.Elapsed()}
-	if leapt = leapBetween(w.last, now); leapt {
+	if jumped = jumpBetween(w.last, now); jumped {
 		w.even, w.doubted = now.elapsed, now.elapsed+settling
 	}
 	w.last = now
 	if trusted = now.elapsed >= w.doubted; trusted {
 		w.trusted = now
 	}
-	return trusted, leapt
+	return trusted, jumped
 }
 
-// Trusted reports whether the last Check trusted the wall clock, and it has not leapt since.
+// Trusted reports whether the last Check trusted the wall clock, and it has not jumped since.
 func (w *Wall) Trusted() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.trusted == w.last && !leapBetween(w.last, reading{w.clock.Now(), w.clock.Elapsed()})
+	return w.trusted == w.last && !jumpBetween(w.last, reading{w.clock.Now(), w.clock.Elapsed()})
 }
 
 // Steady reports whether the wall clock has run evenly for an hour. What is deleted for good
-// because it is old waits for that: a clock that is wrong from the start never leaps, until it is
+// because it is old waits for that: a clock that is wrong from the start never jumps, until it is
 // set right.
 func (w *Wall) Steady() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := reading{w.clock.Now(), w.clock.Elapsed()}
-	return !leapBetween(w.last, now) && now.elapsed-w.even >= steadyTime
+	return !jumpBetween(w.last, now) && now.elapsed-w.even >= steadyTime
 }
 
 // Bound returns t, which the wall clock has just shown. If the wall clock is more than a minute
@@ -94,8 +94,8 @@ func (w *Wall) Bound(t time.Time) time.Time {
 	return t
 }
 
-// leapBetween reports whether the wall clock has moved by more than maxLeap, back or forward,
+// jumpBetween reports whether the wall clock has moved by more than maxJump, back or forward,
 // against the time that has passed.
-func leapBetween(a, b reading) bool {
-	return (b.wall.Sub(a.wall) - (b.elapsed - a.elapsed)).Abs() > maxLeap
+func jumpBetween(a, b reading) bool {
+	return (b.wall.Sub(a.wall) - (b.elapsed - a.elapsed)).Abs() > maxJump
 }

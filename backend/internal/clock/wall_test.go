@@ -30,16 +30,16 @@ func TestWallJudgesLeaps(t *testing.T) {
 			m := NewManual(noon)
 			w := NewWall(m)
 			got := ""
-			for i, leap := range c.leaps {
+			for i, jump := range c.leaps {
 				m.Advance(time.Minute)
-				m.Leap(leap)
+				m.Jump(jump)
 				before := w.Trusted()
-				if ahead := w.Bound(m.Now()).Sub(noon.Add(m.Elapsed())); leap > 0 && ahead != 0 {
+				if ahead := w.Bound(m.Now()).Sub(noon.Add(m.Elapsed())); jump > 0 && ahead != 0 {
 					t.Errorf("right after a leap Bound is %s ahead", ahead)
 				}
-				after, leapt := w.Check()
-				if leapt != (leap.Abs() > time.Hour) {
-					t.Errorf("Check %d says leapt: %t", i+1, leapt)
+				after, jumped := w.Check()
+				if jumped != (jump.Abs() > time.Hour) {
+					t.Errorf("Check %d says leapt: %t", i+1, jumped)
 				}
 				if i > 0 {
 					got += ", "

@@ -130,7 +130,7 @@ func (i *Incident) notePassed(now time.Time, checks []Check) {
 }
 
 // sweep removes closed incidents that were kept for long enough, and what a crash has left of
-// others. It does so once in sweepEvery, but not in the hour after a start or a leap of the wall
+// others. It does so once in sweepEvery, but not in the hour after a start or a jump of the wall
 // clock, because that may be wrong.
 func (r *Register) sweep(ctx context.Context) error {
 	now, elapsed := r.store.Now(), r.Keeper.Clock.Elapsed()

@@ -314,13 +314,13 @@ func (b *Bulk) doKeys(ctx context.Context, job *Job, ids []string) error {
 // doKey does the work of a job on one key. It reports whether the job has changed the key, now
 // or before a crash, and how many versions that has ended. label names the key in messages.
 //
-// If the wall clock has leapt, the error is ErrClockLeapt, and the next Run goes on. Only a job
+// If the wall clock has jumped, the error is ErrClockJumped, and the next Run goes on. Only a job
 // that ends all old versions does not wait.
 func (b *Bulk) doKey(ctx context.Context, job *Job, id string) (changed bool, retired int, label string, err error) {
 	label = id
 	defer panics.Recover(&err)
 	if urgent := job.Overrides != nil && job.Overrides.CutsOver(); !urgent && !b.store.Wall.Trusted() {
-		return false, 0, label, ErrClockLeapt
+		return false, 0, label, ErrClockJumped
 	}
 	if job.Kind == kindReschedule {
 		return true, 0, label, b.keeper.Reschedule(ctx, id)

@@ -72,15 +72,15 @@ func TestAJobWaitsForTheClock(t *testing.T) {
 		if _, err := f.bulk.StartRotation(t.Context(), "r", nil, overrides, keyring.Cause{}); err != nil {
 			t.Fatal(err)
 		}
-		f.clock.Leap(48 * time.Hour)
+		f.clock.Jump(48 * time.Hour)
 		err, want := f.bulk.Run(t.Context()), 0
 		if overrides.CutsOver() {
 			want = 5
 		}
-		if n := f.rotated(5); n != want || errors.Is(err, ErrClockLeapt) != (want == 0) {
+		if n := f.rotated(5); n != want || errors.Is(err, ErrClockJumped) != (want == 0) {
 			t.Errorf("with the overlap %v %d keys were rotated, want %d: %v", overrides.Overlap, n, want, err)
 		}
-		f.clock.Leap(-48 * time.Hour)
+		f.clock.Jump(-48 * time.Hour)
 		f.run()
 		if n := f.rotated(5); n != 5 {
 			t.Errorf("after that %d keys are rotated", n)

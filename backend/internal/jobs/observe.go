@@ -16,7 +16,7 @@ type Run struct {
 	// Keys were changed. Damaged ones could not be read, or caused a panic, and Failed ones could
 	// not be changed because storage failed. Both are tried again later.
 	Keys, Damaged, Failed int
-	// Err is ErrClockLeapt if nothing was done because the clock had leapt.
+	// Err is ErrClockJumped if nothing was done because the clock had jumped.
 	Err error
 }
 

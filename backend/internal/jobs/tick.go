@@ -31,9 +31,9 @@ const (
 	maxRemembered = 100_000
 )
 
-// ErrClockLeapt says that the wall clock moved by over an hour against the
+// ErrClockJumped says that the wall clock moved by over an hour against the
 // time that passed, so that what is due by it cannot be trusted yet.
-var ErrClockLeapt = errors.New("automatic transitions are suspended: the wall clock leapt by over an hour; they go on once it has been steady for two minutes")
+var ErrClockJumped = errors.New("automatic transitions are suspended: the wall clock leapt by over an hour; they go on once it has been steady for two minutes")
 
 // Ticker does what is due. It is safe for concurrent use; ticks do not
 // overlap.
@@ -72,12 +72,12 @@ func (t *Ticker) pass(ctx context.Context, sweep bool) (done Run, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	defer t.observe(&done, &err)()
-	trusted, leapt := t.store.Wall.Check()
-	if leapt {
+	trusted, jumped := t.store.Wall.Check()
+	if jumped {
 		t.logger.Warn("the wall clock leapt; rotations and other automatic changes wait until it has been steady for two minutes", "now", t.clock.Now())
 	}
 	if !trusted {
-		return Run{}, ErrClockLeapt
+		return Run{}, ErrClockJumped
 	}
 	t.keeper.Uses.Recover(ctx)
 	r := &run{ticker: t}
@@ -193,8 +193,8 @@ func (r *run) stopped() error {
 // under this minute.
 func (r *run) doKey(ctx context.Context, minute int64, id string, early bool) (left bool) {
 	t := r.ticker
-	if !t.store.Wall.Trusted() { // it has leapt since the run began
-		r.stop(ErrClockLeapt)
+	if !t.store.Wall.Trusted() { // it has jumped since the run began
+		r.stop(ErrClockJumped)
 		return true
 	}
 	if r.wasPutOff(ctx, id, minute) {

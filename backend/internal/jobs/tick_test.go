@@ -155,7 +155,7 @@ func TestATickStopsWithItsContextAndLosesNothing(t *testing.T) {
 	}
 }
 
-// TestLeapsOfTheClock checks leaps of exactly the limit, and of a millisecond more. However many
+// TestLeapsOfTheClock checks jumps of exactly the limit, and of a millisecond more. However many
 // ticks there are, changes are suspended until two minutes have passed.
 func TestLeapsOfTheClock(t *testing.T) {
 	t.Parallel()
@@ -164,16 +164,16 @@ func TestLeapsOfTheClock(t *testing.T) {
 		f.clock.Advance(time.Minute)
 		f.tick()
 		f.clock.Advance(time.Minute)
-		f.clock.Leap(sign * time.Hour)
+		f.clock.Jump(sign * time.Hour)
 		if _, err := f.ticker.Tick(t.Context()); err != nil {
 			t.Errorf("a leap of %s: %v", sign*time.Hour, err)
 		}
 		f.clock.Advance(time.Minute)
-		f.clock.Leap(sign * (time.Hour + time.Millisecond))
+		f.clock.Jump(sign * (time.Hour + time.Millisecond))
 		suspended := func() bool {
 			for range 3 {
 				_, err := f.ticker.Tick(t.Context())
-				if !errors.Is(err, ErrClockLeapt) {
+				if !errors.Is(err, ErrClockJumped) {
 					return false
 				}
 			}
@@ -181,7 +181,7 @@ func TestLeapsOfTheClock(t *testing.T) {
 			return true
 		}
 		got := fmt.Sprint(suspended(), suspended())
-		f.clock.Leap(-sign * 3 * time.Hour) // another leap while it is suspended
+		f.clock.Jump(-sign * 3 * time.Hour) // another jump while it is suspended
 		got += fmt.Sprint(" ", suspended(), suspended(), suspended(), suspended())
 		if want := "true true true true false false"; got != want {
 			t.Errorf("after leaps ticks are suspended %s, want %s", got, want)
@@ -189,7 +189,7 @@ func TestLeapsOfTheClock(t *testing.T) {
 	}
 }
 
-// TestALeapDuringATickStopsIt checks that a tick stops if the wall clock leaps while it runs, and
+// TestALeapDuringATickStopsIt checks that a tick stops if the wall clock jumps while it runs, and
 // that no key is left out afterwards.
 func TestALeapDuringATickStopsIt(t *testing.T) {
 	t.Parallel()
@@ -200,16 +200,16 @@ func TestALeapDuringATickStopsIt(t *testing.T) {
 	var once sync.Once
 	f.faulty.After(func(op storetest.Op) {
 		if op.Kind == storetest.Put && strings.HasPrefix(op.Path, "key/") {
-			once.Do(func() { f.clock.Leap(48 * time.Hour) })
+			once.Do(func() { f.clock.Jump(48 * time.Hour) })
 		}
 	})
-	if _, err := f.ticker.Tick(t.Context()); !errors.Is(err, ErrClockLeapt) {
+	if _, err := f.ticker.Tick(t.Context()); !errors.Is(err, ErrClockJumped) {
 		t.Errorf("the tick says %v", err)
 	}
 	if n := f.rotated(40); n > 2*parallel {
 		t.Errorf("%d keys were rotated by a tick during which the clock has leapt", n)
 	}
-	f.clock.Leap(-48 * time.Hour)
+	f.clock.Jump(-48 * time.Hour)
 	f.tick()
 	if n := f.rotated(40); n != 40 {
 		t.Errorf("after the next tick %d keys are rotated", n)

@@ -84,7 +84,7 @@ func (k *Key) Extend(c Cause, p Policy, version int, by time.Duration) (*Key, er
 const storeSlack = time.Second
 
 // storeMost is the longest time for which storing is believed to have taken. What looks like
-// more is a leap of the wall clock, and extends nothing.
+// more is a jump of the wall clock, and extends nothing.
 const storeMost = time.Hour
 
 // ExtendForSlowWrite makes up for a slow write of k, which began at k.Recorded and ended at

@@ -32,7 +32,7 @@ func (kp *Keeper) Apply(ctx context.Context, id string, minute int64, early bool
 	if err != nil {
 		return false, err
 	}
-	now := kp.Store.NoteTime() // the clock may leap while a tick runs
+	now := kp.Store.NoteTime() // the clock may jump while a tick runs
 	switch {
 	case early && (k == nil || k.NextTick != minute):
 		return false, nil

@@ -590,7 +590,7 @@ func TestClockSetBack(t *testing.T) {
 	w.rotate(id, lifecycle.RotateOverrides{})
 	w.run(2*time.Hour, nil)
 	w.expectStates(id, "1 retired, 2 active")
-	w.clock.Leap(-90 * time.Minute)
+	w.clock.Jump(-90 * time.Minute)
 	w.mustTick()
 	w.expectStates(id, "1 retired, 2 active")
 	if code := w.verify(result.Token); code != record.CodeRetired {

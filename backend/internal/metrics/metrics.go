@@ -221,7 +221,7 @@ func (m *Metrics) Ticked(t jobs.Run) {
 	if errors.Is(t.Err, context.Canceled) {
 		return // the plugin stops
 	}
-	if errors.Is(t.Err, jobs.ErrClockLeapt) {
+	if errors.Is(t.Err, jobs.ErrClockJumped) {
 		m.ticks.WithLabelValues(tickSuspended).Inc()
 		return
 	}

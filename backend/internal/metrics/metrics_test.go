@@ -240,7 +240,7 @@ func TestTicksAreMeasured(t *testing.T) {
 	)
 	c.Advance(time.Minute)
 	m.Ticked(jobs.Run{Took: time.Second, Lag: 7 * time.Minute, Err: errors.New("storage is away")})
-	m.Ticked(jobs.Run{Err: jobs.ErrClockLeapt})
+	m.Ticked(jobs.Run{Err: jobs.ErrClockJumped})
 	m.Ticked(jobs.Run{Err: fmt.Errorf("stop: %w", context.Canceled)})
 	wants(t, text(t, m, none()),
 		`apikeys_ticks_total{result="ok"} 1`, `apikeys_ticks_total{result="failed"} 1`, `apikeys_ticks_total{result="suspended"} 1`,

@@ -40,7 +40,7 @@ func TestFilingNeverChoosesThePresentMinuteOrAClosedOne(t *testing.T) {
 	w.tick()
 	w.clock.Advance(10 * time.Minute)
 	w.tick()
-	w.clock.Leap(-8 * time.Minute)
+	w.clock.Jump(-8 * time.Minute)
 	if k := w.create("set-back", w.clock.Now()); k.NextTick != minuteOf(minutes(12)) {
 		t.Errorf("with the clock set back, filed at %d, want %d", k.NextTick, minuteOf(minutes(12)))
 	}
@@ -519,19 +519,19 @@ func TestEveryFailureOfFiling(t *testing.T) {
 	}
 }
 
-// TestFilingFollowsTheClockBack lets the clock leap forward, and back again after a tick.
+// TestFilingFollowsTheClockBack lets the clock jump forward, and back again after a tick.
 // Keys must then be filed for when they are due, and those that were filed before are
 // found.
 func TestFilingFollowsTheClockBack(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.create("before", minutes(3*60))
-	w.clock.Leap(365 * 24 * time.Hour)
+	w.clock.Jump(365 * 24 * time.Hour)
 	if _, err := w.store.DueMinutes(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	ahead := w.create("ahead", w.clock.Now().Add(time.Hour))
-	w.clock.Leap(-365 * 24 * time.Hour)
+	w.clock.Jump(-365 * 24 * time.Hour)
 	k := w.create("after", minutes(60))
 	if k.NextTick != minuteOf(minutes(60)) {
 		t.Errorf("a key due in an hour is filed %d minutes from now", k.NextTick-minuteOf(w.clock.Now()))
@@ -591,11 +591,11 @@ func TestACachedKeyIsCheckedForItsPlaceInTheIndex(t *testing.T) {
 		"listed after a restart": passing,
 		"cached all the time":    func(*world) {},
 		"the clock set back since": func(w *world) {
-			w.clock.Leap(year)
+			w.clock.Jump(year)
 			passing(w)
 			w.key("far")
 			w.tick()
-			w.clock.Leap(-year)
+			w.clock.Jump(-year)
 			w.tick()
 		},
 	} {
@@ -607,9 +607,9 @@ func TestACachedKeyIsCheckedForItsPlaceInTheIndex(t *testing.T) {
 				t.Parallel()
 				w := newWorld(t)
 				w.create("near", minutes(60))
-				w.clock.Leap(year)
+				w.clock.Jump(year)
 				w.create("far", minutes(60)) // is due, and so filed under the next minute
-				w.clock.Leap(-year)
+				w.clock.Jump(-year)
 				w.tick()
 				cached(w)
 				const room = 1

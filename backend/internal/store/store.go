@@ -150,7 +150,7 @@ func (s *Store) Now() time.Time {
 
 // NoteTime returns the time to record for what nobody has asked for: what is due by itself, and
 // notes such as the first use of a version. It is the result of Now, but if the wall clock has
-// leapt ahead since the last tick, it is the time that the clock should show: when it is set back,
+// jumped ahead since the last tick, it is the time that the clock should show: when it is set back,
 // a key is still judged by the latest time that was recorded.
 func (s *Store) NoteTime() time.Time { return stampedTime(s.Wall.Bound(s.Now())) }
 

@@ -21,7 +21,7 @@ const (
 	splitWrites = 2
 	// maxFailed is after how many pages that cannot be read or written a flush gives up.
 	maxFailed = 3
-	// steadyTime is for how long after a leap of the wall clock no hours are dropped by it.
+	// steadyTime is for how long after a jump of the wall clock no hours are dropped by it.
 	steadyTime = 5 * time.Minute
 )
 
@@ -86,14 +86,14 @@ func (s *Store) Flush(ctx context.Context, now time.Time, retention time.Duratio
 	return errors.Join(append(errs, s.checkIdlePages(ctx, now), s.firstUses.deleteDoneNotes(ctx))...)
 }
 
-// beginFlush sets the retention, and checks whether the clock has leapt.
+// beginFlush sets the retention, and checks whether the clock has jumped.
 func (s *Store) beginFlush(ctx context.Context, retention time.Duration) error {
 	if err := s.paging.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer s.paging.Release(1)
 	s.retention = retention
-	s.counting.noticeLeap(s.clock)
+	s.counting.noticeJump(s.clock)
 	return nil
 }
 
@@ -107,9 +107,9 @@ type counting struct {
 	steadyFrom time.Duration
 }
 
-// noticeLeap begins to count anew if the wall clock has leapt ahead. The hours in between then
+// noticeJump begins to count anew if the wall clock has jumped ahead. The hours in between then
 // count as hours in which nobody counted.
-func (c *counting) noticeLeap(clock clock.Clock) {
+func (c *counting) noticeJump(clock clock.Clock) {
 	wall, elapsed := clock.Now(), clock.Elapsed()
 	if wall.Sub(c.wall)-(elapsed-c.elapsed) > page.ShortStop {
 		c.since, c.steadyFrom = wall, elapsed+steadyTime
@@ -117,7 +117,7 @@ func (c *counting) noticeLeap(clock clock.Clock) {
 	c.wall, c.elapsed = wall, elapsed
 }
 
-// oldestAt returns the first hours that are kept at now. After the wall clock has leapt ahead
+// oldestAt returns the first hours that are kept at now. After the wall clock has jumped ahead
 // these are all: it may soon be set back.
 func (s *Store) oldestAt(now time.Time) page.Oldest {
 	if s.clock.Elapsed() < s.counting.steadyFrom {

@@ -153,7 +153,7 @@ func TestAnOutageIsNoSilence(t *testing.T) {
 			h.clock.Advance(3 * time.Hour) // up to half past 340
 			h.start()
 		} else {
-			h.clock.Leap(3 * time.Hour)
+			h.clock.Jump(3 * time.Hour)
 		}
 		h.clock.Advance(10 * time.Minute)
 		h.tracker.Add(h.clock.Now(), "k", 1, "c|eu", usage.Counts{Accepted: 1000})
@@ -254,9 +254,9 @@ func TestAClockThatIsAheadForAMinuteDropsNoHours(t *testing.T) {
 	t.Parallel()
 	h := newHourly(t)
 	h.pass(3, 5, "k")
-	for _, leap := range []time.Duration{60 * 24 * time.Hour, -60 * 24 * time.Hour} {
+	for _, jump := range []time.Duration{60 * 24 * time.Hour, -60 * 24 * time.Hour} {
 		h.clock.Advance(time.Minute)
-		h.clock.Leap(leap)
+		h.clock.Jump(jump)
 		h.tracker.Add(h.clock.Now(), "k", 1, "c|eu", usage.Counts{Accepted: 1})
 		h.flush()
 	}

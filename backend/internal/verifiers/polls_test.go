@@ -69,7 +69,7 @@ func TestAVerifierIsLiveForAMinute(t *testing.T) {
 			t.Errorf("%+v: %d of %d are behind, want %d", tc.p, len(behind), live, tc.behind)
 		}
 	}
-	c.Leap(-time.Hour) // the wall clock does not matter
+	c.Jump(-time.Hour) // the wall clock does not matter
 	c.Advance(time.Minute - 1)
 	if ps.Live() != 1 || !ps.All()[edge].Live {
 		t.Error("it is not live within the minute")

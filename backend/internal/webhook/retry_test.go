@@ -376,7 +376,7 @@ func TestAClockThatIsSetBackDelaysLittle(t *testing.T) {
 	r.pass(time.Hour)
 	n := len(rc.requests())
 	r.halt()
-	r.clock.Leap(-10000 * time.Hour)
+	r.clock.Jump(-10000 * time.Hour)
 	next := rigOn(t, r.memory, r.clock)
 	next.Start()
 	if err := next.Recover(t.Context()); err != nil {

@@ -17,7 +17,7 @@ import (
 // the latest time that the key has.
 func TestAClockThatIsAheadForAMomentEndsNoOverlap(t *testing.T) {
 	t.Parallel()
-	const leap = 48 * time.Hour
+	const jump = 48 * time.Hour
 	for name, happens := range map[string]func(m *mount, v1, v2, code string){
 		"the new version is read":  func(m *mount, _, _, _ string) { m.read("static-creds/acme") },
 		"the new version is used":  func(m *mount, _, v2, _ string) { m.wantCodes("VALID", v2) },
@@ -45,7 +45,7 @@ func TestAClockThatIsAheadForAMomentEndsNoOverlap(t *testing.T) {
 				v2 := m.rotate("acme", nil)
 				code := text(t, m.write("handover/acme", nil)["code"])
 				m.tell()
-				m.clock.Leap(leap)
+				m.clock.Jump(jump)
 				for range ticks {
 					if err := m.engineNow().tick(t.Context()); err != nil {
 						t.Fatal(err)
@@ -53,7 +53,7 @@ func TestAClockThatIsAheadForAMomentEndsNoOverlap(t *testing.T) {
 				}
 				happens(m, v1, v2, code)
 				m.tell()
-				m.clock.Leap(-leap)
+				m.clock.Jump(-jump)
 				m.wantCodes("VALID VALID", v1, v2)
 				for range 4 {
 					m.clock.Advance(time.Minute)
@@ -93,7 +93,7 @@ func TestAnAlarmOutlastsASleepOfTheMachine(t *testing.T) {
 		v1 := m.key("acme", nil)
 		m.rotate("acme", nil)
 		m.tell()
-		m.clock.Leap(tt.asleep)
+		m.clock.Jump(tt.asleep)
 		m.wantCodes("RETIRED RETIRED", v1, v1)
 		for minute, want := range tt.alarms {
 			m.tell()
@@ -112,7 +112,7 @@ func TestAnAlarmOutlastsASleepOfTheMachine(t *testing.T) {
 // period if something new is stored of it while the wall clock is two days behind.
 func TestAClockThatIsBehindForAMomentForgetsNoThief(t *testing.T) {
 	t.Parallel()
-	const leap = 48 * time.Hour
+	const jump = 48 * time.Hour
 	m := newMount(t)
 	m.role(nil)
 	leaked := m.key("acme", nil)
@@ -121,10 +121,10 @@ func TestAClockThatIsBehindForAMomentForgetsNoThief(t *testing.T) {
 	m.wantCodes("COMPROMISED", leaked)
 	m.pass(time.Minute)
 	token := text(t, m.read("static-creds/acme")[fieldAPIKey])
-	m.clock.Leap(-leap)
+	m.clock.Jump(-jump)
 	m.wantCodes("VALID", token)
 	m.tell()
-	m.clock.Leap(leap)
+	m.clock.Jump(jump)
 	m.pass(5 * time.Minute)
 	if got := itemsOf(t, m.read("incidents/i")); got["quiet"] != "waiting" || got["adopted"] != "passed" {
 		t.Errorf("minutes after the leaked key was used the checklist is %v", got)
@@ -139,7 +139,7 @@ func TestAClockThatIsBehindForAMomentForgetsNoThief(t *testing.T) {
 // because of something that happened while the wall clock was ahead.
 func TestTimesOfAWrongClockDoNotStay(t *testing.T) {
 	t.Parallel()
-	const leap = 400 * 24 * time.Hour
+	const jump = 400 * 24 * time.Hour
 	for _, stored := range []bool{false, true} {
 		m := newMount(t)
 		m.role(object{"scopes": "a:*"})
@@ -152,7 +152,7 @@ func TestTimesOfAWrongClockDoNotStay(t *testing.T) {
 				t.Fatalf("verify answers %v", a)
 			}
 		}
-		m.clock.Leap(leap)
+		m.clock.Jump(jump)
 		m.wantCodes("COMPROMISED VALID", leaked, token)
 		ask()
 		if stored {
@@ -160,7 +160,7 @@ func TestTimesOfAWrongClockDoNotStay(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		m.clock.Leap(-leap)
+		m.clock.Jump(-jump)
 		m.pass(2 * time.Minute)
 		if got := m.refusedClients(); got != "" {
 			t.Errorf("after the clock was set back, refused is %s", got)
