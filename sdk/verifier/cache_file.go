@@ -382,7 +382,7 @@ func (c *cacheFile) rewrite() {
 	c.v.records.Lock()
 	f := c.v.feed.Load()
 	c.mu.Lock()
-	held := c.former != "" && len(f.formerAt(c.v.now())) > 0
+	held := c.former != "" && len(f.beforeResetAt(c.v.now())) > 0
 	if f.generation == 0 || f.good < 0 || held { // it knows nothing yet, or less than the file, or is closed
 		c.mu.Unlock()
 		c.v.records.Unlock()

@@ -47,8 +47,8 @@ type feedState struct {
 	// while the feed does not answer, when records cannot be fetched either: MaxStale
 	// bounds that.
 	oldest tick
-	// former has the states before resets after which not all records could be fetched again.
-	former []*feedState
+	// beforeReset has the states before resets after which not all records could be fetched again.
+	beforeReset []*feedState
 	// lost means that the feed has not answered since, so that requests need not wait for a lookup. back is when
 	// it was last lost before that, and has answered again.
 	lost bool
@@ -171,7 +171,7 @@ func (v *Verifier) poll(ctx context.Context) {
 	if former := v.usage.takeEnded(); former != "" {
 		v.signOff(ctx, former)
 	}
-	if len(v.feed.Load().former) == 0 {
+	if len(v.feed.Load().beforeReset) == 0 {
 		v.signOffLeft(ctx)
 	}
 }
@@ -250,7 +250,7 @@ func (v *Verifier) apply(f *feedState, a *SyncAnswer, sent, received mono) {
 		next.back = sent
 	}
 	if v.confirmed.Load() != f.generation {
-		next.former = f.formerAt(sent)
+		next.beforeReset = f.beforeResetAt(sent)
 	}
 	back := f.behind(a.Now, sent) > 0
 	if back && !a.Reset {
@@ -264,9 +264,9 @@ func (v *Verifier) apply(f *feedState, a *SyncAnswer, sent, received mono) {
 	next.marks = v.marksOf(a)
 	if reset {
 		if a.Reset {
-			v.keepFormer(f, next)
+			v.keepBeforeReset(f, next)
 		} else {
-			next.former = nil // it has named too many of them
+			next.beforeReset = nil // it has named too many of them
 		}
 		next.generation++
 		v.changes.reset(a.Seq, received)
@@ -275,7 +275,7 @@ func (v *Verifier) apply(f *feedState, a *SyncAnswer, sent, received mono) {
 		}
 		v.roles = map[string]*roleMark{}
 	} else {
-		v.outdateFormer(next, a.Roles)
+		v.outdateBeforeReset(next, a.Roles)
 		if len(a.Changed)+len(a.Roles) > 0 {
 			v.changes.turn(f.seq, received)
 		}
@@ -297,7 +297,7 @@ func (v *Verifier) apply(f *feedState, a *SyncAnswer, sent, received mono) {
 	state := *next
 	v.file.note(change{feed: &state, boot: v.usage.boot.Load().id, reset: reset, changed: a.Changed, roles: a.Roles})
 	if v.life.Err() != nil {
-		next.good, next.former = -1, nil // the verifier was closed during the request
+		next.good, next.beforeReset = -1, nil // the verifier was closed during the request
 	}
 	v.feed.Store(next)
 	v.records.Unlock()

@@ -309,7 +309,7 @@ func (v *Verifier) acceptNothing() {
 	v.records.Lock()
 	defer v.records.Unlock()
 	over := *v.feed.Load()
-	over.good, over.former = -1, nil
+	over.good, over.beforeReset = -1, nil
 	v.feed.Store(&over)
 }
 

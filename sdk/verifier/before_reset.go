@@ -15,27 +15,27 @@ import (
 // the reset. So it goes on under a new boot. Incidents wait for the former one until it is signed off,
 // which happens once the former records are not used any more, or until its MaxStale is over.
 
-// keepFormer lets next go on with the records of f, the state before a reset. The caller holds v.records.
-func (v *Verifier) keepFormer(f, next *feedState) {
+// keepBeforeReset lets next go on with the records of f, the state before a reset. The caller holds v.records.
+func (v *Verifier) keepBeforeReset(f, next *feedState) {
 	if f.generation == 0 || next.sent >= f.good || v.cache.len() == 0 {
 		return
 	}
 	past := *f
-	past.former = nil
-	if n := len(next.former); v.followed || n == 0 {
+	past.beforeReset = nil
+	if n := len(next.beforeReset); v.followed || n == 0 {
 		v.followed = false
 		if boot := v.usage.leaveBoot(); !v.file.hold(boot) {
 			v.left = append(v.left, boot)
 		}
 	} else { // resets in a row: incidents wait only for the boot before them
-		past.good = min(past.good, next.former[n-1].good)
+		past.good = min(past.good, next.beforeReset[n-1].good)
 	}
-	next.former = append(next.former, &past)
+	next.beforeReset = append(next.beforeReset, &past)
 }
 
-// formerAt returns those of the former states whose records may still be accepted at now.
-func (f *feedState) formerAt(now mono) []*feedState {
-	return slices.DeleteFunc(slices.Clone(f.former), func(past *feedState) bool { return now >= past.good })
+// beforeResetAt returns those states from before a reset whose records may still be accepted at now.
+func (f *feedState) beforeResetAt(now mono) []*feedState {
+	return slices.DeleteFunc(slices.Clone(f.beforeReset), func(past *feedState) bool { return now >= past.good })
 }
 
 // bridges reports whether e is accepted at now if Vault does not answer a lookup: the feed has confirmed the
@@ -43,16 +43,16 @@ func (f *feedState) formerAt(now mono) []*feedState {
 // may also be too old to be used otherwise, until the feed is well again for recordLife.
 func (f *feedState) bridges(e *entry, now mono) bool {
 	if e.age.generation() != f.generation {
-		return slices.ContainsFunc(f.former, func(past *feedState) bool { return past.bridges(e, now) })
+		return slices.ContainsFunc(f.beforeReset, func(past *feedState) bool { return past.bridges(e, now) })
 	}
 	young := f.lost || e.age.fetched() >= f.oldest || now < f.back+mono(recordLife)
 	return young && now < f.good && !e.stale.Load() && !e.role.outdated.Load()
 }
 
-// outdateFormer marks the records from before a reset whose role has changed since. The caller holds
+// outdateBeforeReset marks the records from before a reset whose role has changed since. The caller holds
 // v.records.
-func (v *Verifier) outdateFormer(f *feedState, roles []string) {
-	if len(f.former) == 0 || len(roles) == 0 {
+func (v *Verifier) outdateBeforeReset(f *feedState, roles []string) {
+	if len(f.beforeReset) == 0 || len(roles) == 0 {
 		return
 	}
 	for e := range v.cache.entries() {
