@@ -24,9 +24,9 @@ func atTheEdge(s *store.Store, polls *verifiers.Polls, reports *verifiers.Report
 		labels := labelsOf(known)
 		all := make([]incident.Verifier, 0, len(known))
 		for _, v := range known {
-			synced := asked[v.Start].Synced
+			synced := asked[v.Run].Synced
 			all = append(all, incident.Verifier{
-				Name: labels[v.Start], Followed: synced.Epoch == since.Epoch && synced.Seq >= since.Seq, LastSeen: v.HeardUntil, MaxStale: v.MaxStale,
+				Name: labels[v.Run], Followed: synced.Epoch == since.Epoch && synced.Seq >= since.Seq, LastSeen: v.HeardUntil, MaxStale: v.MaxStale,
 			})
 		}
 		for _, v := range reports.Others(now) {

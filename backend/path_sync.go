@@ -82,7 +82,7 @@ func (b *Backend) sync(ctx context.Context, c *call) (*logical.Response, error) 
 	now := b.clock.Now()
 	delta := c.store.Feed().Since(after)
 	if name != "" {
-		c.noteVerifier(ctx, verifiers.Start{ID: c.verifierID(name), Boot: c.text(fieldBoot)}, after, now)
+		c.noteVerifier(ctx, verifiers.Run{ID: c.verifierID(name), Boot: c.text(fieldBoot)}, after, now)
 	} else if !delta.Reset { // after a reset it accepts only what it looks up, and lookup notes that
 		if c.reports.HeardUnnamed(c.caller(), now) {
 			c.saveVerifiers(ctx)
@@ -109,18 +109,18 @@ func (b *Backend) sync(ctx context.Context, c *call) (*logical.Response, error) 
 }
 
 // noteVerifier records what a verifier says about itself when it asks sync.
-func (c *call) noteVerifier(ctx context.Context, at verifiers.Start, synced feed.Position, now time.Time) {
+func (c *call) noteVerifier(ctx context.Context, at verifiers.Run, synced feed.Position, now time.Time) {
 	if c.flag(fieldStopped) {
 		c.reports.SignOff(at)
 		c.verifiers.Forget(at)
 		return
 	}
 	if former := c.text(fieldReplaces); former != "" {
-		c.reports.Replace(verifiers.Start{ID: at.ID, Boot: former}, now)
+		c.reports.Replace(verifiers.Run{ID: at.ID, Boot: former}, now)
 	}
 	at, fresh := c.reports.Heard(at, c.duration(fieldMaxStale), now)
 	c.verifiers.Note(verifiers.Poll{
-		Start: at, Synced: synced, Skew: time.Duration(c.number64(fieldSkew)) * time.Millisecond,
+		Run: at, Synced: synced, Skew: time.Duration(c.number64(fieldSkew)) * time.Millisecond,
 		Accepted: c.number64(fieldAccepted), Unknown: c.number64(fieldUnknown),
 	})
 	if fresh {

@@ -219,7 +219,7 @@ func (b *Backend) reportUsage(ctx context.Context, c *call) (*logical.Response, 
 			}
 		}
 	}
-	at := verifiers.Start{ID: c.verifierID(verifier), Boot: boot}
+	at := verifiers.Run{ID: c.verifierID(verifier), Boot: boot}
 	counted := c.reports.Accept(at, uint64(c.number("sequence")), through, now, count) //nolint:gosec // it is at least 1
 	if counted {
 		for _, e := range entries {

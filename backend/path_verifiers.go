@@ -63,10 +63,10 @@ func (b *Backend) listVerifiers(_ context.Context, c *call) (*logical.Response, 
 }
 
 // labelsOf returns the id of each verifier that people are shown.
-func labelsOf(all []verifiers.Verifier) map[verifiers.Start]string {
-	starts := make([]verifiers.Start, 0, len(all))
+func labelsOf(all []verifiers.Verifier) map[verifiers.Run]string {
+	starts := make([]verifiers.Run, 0, len(all))
 	for i := range all {
-		starts = append(starts, all[i].Start)
+		starts = append(starts, all[i].Run)
 	}
 	return verifiers.Labels(starts)
 }
@@ -87,11 +87,11 @@ func (b *Backend) readVerifier(_ context.Context, c *call) (*logical.Response, e
 	if err != nil {
 		return nil, err
 	}
-	id := labelsOf(all)[v.Start]
+	id := labelsOf(all)[v.Run]
 	if id == v.Name {
 		id = v.ByCaller()
 	}
-	poll, heard := c.verifiers.All()[v.Start]
+	poll, heard := c.verifiers.All()[v.Run]
 	if heard {
 		v.LastSeen = poll.LastSeen
 	}
@@ -103,7 +103,7 @@ func (b *Backend) readVerifier(_ context.Context, c *call) (*logical.Response, e
 	return responseOf(response.Verifier{
 		ID: id, Name: v.Name, Caller: verifiers.DisplayCaller(v.Caller), Boot: v.Boot, Live: poll.Live, Seen: v.LastSeen, Heard: heard,
 		Epoch: poll.Synced.Epoch, Seq: poll.Synced.Seq, Behind: behind, Skew: poll.Skew.Seconds(), Until: v.AcceptsUntil(), Reported: v.ReportedThrough,
-		Accepted: &poll.Accepted, Unknown: &poll.Unknown, LastUnknown: poll.LastUnknown, Sources: c.verifiers.Sources(v.Start),
+		Accepted: &poll.Accepted, Unknown: &poll.Unknown, LastUnknown: poll.LastUnknown, Sources: c.verifiers.Sources(v.Run),
 	}), nil
 }
 

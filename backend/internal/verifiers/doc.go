@@ -2,9 +2,9 @@
 
 // Package verifiers remembers the verifiers at the edge: programs that check keys
 // without asking Vault for each request. An [ID] names one. Several processes can use one
-// name, so everything is remembered for each [Start] of a verifier.
+// name, so everything is remembered for each [Run] of a verifier.
 //
-// [Polls] has the last question of each start about what has changed, and how far it had
+// [Polls] has the last question of each run about what has changed, and how far it had
 // followed then. It is in memory only.
 //
 // [Reports] has the time up to which each start has reported the use of keys, and until

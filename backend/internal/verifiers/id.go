@@ -43,8 +43,8 @@ func (id *ID) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Start is one start of a verifier, so one process.
-type Start struct {
+// Run identifies one run of a verifier, so one process.
+type Run struct {
 	ID
 	// Boot is a text that is new each time the verifier starts. It is empty if the verifier
 	// does not send it.
@@ -54,13 +54,13 @@ type Start struct {
 // Labels returns a text for people for each of some starts: its name. If others have the same
 // name, a short hash follows that tells callers apart, such as "eu~1f0a93c2". If these are
 // starts with the same caller, the hash tells the starts apart.
-func Labels(starts []Start) map[Start]string {
+func Labels(starts []Run) map[Run]string {
 	names, ids := map[string]int{}, map[ID]int{}
 	for _, s := range starts {
 		names[s.Name]++
 		ids[s.ID]++
 	}
-	labels := make(map[Start]string, len(starts))
+	labels := make(map[Run]string, len(starts))
 	for _, s := range starts {
 		switch {
 		case names[s.Name] == 1:
@@ -78,7 +78,7 @@ func Labels(starts []Start) map[Start]string {
 func (id ID) ByCaller() string { return id.Name + "~" + shortHash(id.Caller) }
 
 // ByStart returns the label of a start if the same caller has others with this name.
-func (s Start) ByStart() string { return s.Name + "~" + shortHash(s.ID.String()+"|"+s.Boot) }
+func (s Run) ByStart() string { return s.Name + "~" + shortHash(s.ID.String()+"|"+s.Boot) }
 
 // callerEntity begins the name of a caller that has an entity.
 const callerEntity = "entity:"

@@ -55,12 +55,12 @@ func TestACallerIsShownTheSameEverywhere(t *testing.T) {
 // it must.
 func TestLabelsTellStartsApart(t *testing.T) {
 	t.Parallel()
-	at := func(caller, name, boot string) verifiers.Start {
-		return verifiers.Start{ID: verifiers.ID{Caller: caller, Name: name}, Boot: boot}
+	at := func(caller, name, boot string) verifiers.Run {
+		return verifiers.Run{ID: verifiers.ID{Caller: caller, Name: name}, Boot: boot}
 	}
 	alone, other, first, second := at("a", "us", "1"), at("b", "eu", "1"), at("a", "eu", "1"), at("a", "eu", "2")
-	labels := verifiers.Labels([]verifiers.Start{alone, other, first, second})
-	want := map[verifiers.Start]string{alone: "us", other: other.ByCaller(), first: first.ByStart(), second: second.ByStart()}
+	labels := verifiers.Labels([]verifiers.Run{alone, other, first, second})
+	want := map[verifiers.Run]string{alone: "us", other: other.ByCaller(), first: first.ByStart(), second: second.ByStart()}
 	if !maps.Equal(labels, want) || first.ByStart() == second.ByStart() || len(second.ByStart()) != len("eu~12345678") {
 		t.Errorf("the labels are %v, want %v", labels, want)
 	}

@@ -20,9 +20,9 @@ const (
 	silentLife = 24 * time.Hour
 )
 
-// Poll is the last question of one start of a verifier.
+// Poll is the last question of one run of a verifier.
 type Poll struct {
-	Start
+	Run
 	// Synced is the place in the feed up to which it has all changes.
 	Synced feed.Position
 	// Skew is by how much its wall clock is ahead of that of Vault, according to the
@@ -39,13 +39,13 @@ type Poll struct {
 	Live     bool
 }
 
-// Polls remembers the last question of each start of a verifier, since the plugin started. It is
+// Polls remembers the last question of each run of a verifier, since the plugin started. It is
 // safe for concurrent use.
 type Polls struct {
 	clock clock.Clock
 
 	mu   sync.Mutex
-	last map[Start]timedPoll
+	last map[Run]timedPoll
 }
 
 type timedPoll struct {
@@ -55,13 +55,13 @@ type timedPoll struct {
 }
 
 // NewPolls returns Polls without any verifier.
-func NewPolls(c clock.Clock) *Polls { return &Polls{clock: c, last: map[Start]timedPoll{}} }
+func NewPolls(c clock.Clock) *Polls { return &Polls{clock: c, last: map[Run]timedPoll{}} }
 
 // Note remembers a question that was asked just now.
 func (ps *Polls) Note(p Poll) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	former, known := ps.last[p.Start]
+	former, known := ps.last[p.Run]
 	if !known {
 		ps.makeRoom()
 	}
@@ -69,7 +69,7 @@ func (ps *Polls) Note(p Poll) {
 	if known && p.Unknown > former.Unknown { // else nobody knows when it grew
 		p.LastUnknown = p.LastSeen
 	}
-	ps.last[p.Start] = timedPoll{p, ps.clock.Elapsed(), former.sources}
+	ps.last[p.Run] = timedPoll{p, ps.clock.Elapsed(), former.sources}
 }
 
 // maxSources bounds the sources that are remembered for a verifier.
@@ -77,7 +77,7 @@ const maxSources = 32
 
 // Used remembers that a start has reported uses under a source. It does nothing if the start has
 // not asked.
-func (ps *Polls) Used(at Start, source string) {
+func (ps *Polls) Used(at Run, source string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if p, known := ps.last[at]; known && len(p.sources) < maxSources && !slices.Contains(p.sources, source) {
@@ -87,14 +87,14 @@ func (ps *Polls) Used(at Start, source string) {
 }
 
 // Sources returns the sources of a start, in order.
-func (ps *Polls) Sources(at Start) []string {
+func (ps *Polls) Sources(at Run) []string {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	return append([]string{}, slices.Sorted(slices.Values(ps.last[at].sources))...)
 }
 
 // Forget forgets a start that has signed off.
-func (ps *Polls) Forget(at Start) {
+func (ps *Polls) Forget(at Run) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	delete(ps.last, at)
@@ -106,18 +106,18 @@ func (ps *Polls) makeRoom() {
 		return
 	}
 	now := ps.clock.Elapsed()
-	maps.DeleteFunc(ps.last, func(_ Start, p timedPoll) bool { return now-p.at >= silentLife })
+	maps.DeleteFunc(ps.last, func(_ Run, p timedPoll) bool { return now-p.at >= silentLife })
 	if len(ps.last) >= Max {
 		delete(ps.last, leastHeard(ps.last, func(a, b timedPoll) int { return cmp.Compare(a.at, b.at) }))
 	}
 }
 
 // All returns the starts that have asked in the last day.
-func (ps *Polls) All() map[Start]Poll {
+func (ps *Polls) All() map[Run]Poll {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	now := ps.clock.Elapsed()
-	all := make(map[Start]Poll, len(ps.last))
+	all := make(map[Run]Poll, len(ps.last))
 	for at, p := range ps.last {
 		if now-p.at < silentLife {
 			p.Live = now-p.at < LiveTime
@@ -135,7 +135,7 @@ func (ps *Polls) Live() int {
 
 // Behind returns the live verifiers that do not have all changes up to p, in the order of their
 // names, and the number of all live ones.
-func (ps *Polls) Behind(p feed.Position) (behind []Start, live int) {
+func (ps *Polls) Behind(p feed.Position) (behind []Run, live int) {
 	for at, v := range ps.All() {
 		if !v.Live {
 			continue
@@ -145,6 +145,6 @@ func (ps *Polls) Behind(p feed.Position) (behind []Start, live int) {
 			behind = append(behind, at)
 		}
 	}
-	slices.SortFunc(behind, func(a, b Start) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.compare(b)) })
+	slices.SortFunc(behind, func(a, b Run) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.compare(b)) })
 	return behind, live
 }

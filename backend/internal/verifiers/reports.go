@@ -24,7 +24,7 @@ const (
 )
 
 // Reports remembers which reports of verifiers were counted, so that a repeated report
-// counts once, up to when each start of a verifier has reported, and until when it may accept
+// counts once, up to when each run of a verifier has reported, and until when it may accept
 // keys from its memory. It is safe for concurrent use.
 //
 // It is stored before the use that was counted, so a crash between the two loses counts.
@@ -41,7 +41,7 @@ type Reports struct {
 	saving chan struct{}
 
 	mu     sync.Mutex
-	starts map[Start]*boot
+	starts map[Run]*run
 	// latest has the start of each verifier that was heard from last.
 	latest map[ID]string
 	// callers has the callers of all verifiers, by name.
@@ -50,7 +50,7 @@ type Reports struct {
 	unnamed *unnamed
 	// forgotten stands for the starts that had to make room, or that storage gave back
 	// damaged. It is nil if there are none.
-	forgotten *boot
+	forgotten *run
 	// lost is the time before which use may be missing for good: it was in the memory of a
 	// start that ended, in a report that never came, or in one of which a part cannot be
 	// counted.
@@ -80,9 +80,9 @@ type caller struct {
 	heard time.Time
 }
 
-// Verifier is what is known of one start of a verifier.
+// Verifier is what is known of one run of a verifier.
 type Verifier struct {
-	Start
+	Run
 	// LastSeen is when it was last heard from.
 	LastSeen time.Time
 	// HeardUntil is the latest time at which it may have been heard from. After a crash,
@@ -105,7 +105,7 @@ func (v *Verifier) AcceptsUntil() time.Time { return v.HeardUntil.Add(v.MaxStale
 // start to which the poll belongs, and whether it is new, or the first since a clean stop: then Save must
 // follow before the answer, or a crash would make it unknown. Otherwise there is something to store only once in
 // seenEvery.
-func (r *Reports) Heard(at Start, maxStale time.Duration, now time.Time) (start Start, fresh bool) {
+func (r *Reports) Heard(at Run, maxStale time.Duration, now time.Time) (start Run, fresh bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	start, fresh = r.find(at, now)
@@ -121,7 +121,7 @@ func (r *Reports) Heard(at Start, maxStale time.Duration, now time.Time) (start 
 }
 
 // SignOff records that a start has ended: it accepts nothing more, and has reported all.
-func (r *Reports) SignOff(at Start) {
+func (r *Reports) SignOff(at Run) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if b := r.starts[at]; b != nil && !b.stopped {
@@ -130,7 +130,7 @@ func (r *Reports) SignOff(at Start) {
 }
 
 // Replace records that a verifier goes on under another boot because it has lost uses.
-func (r *Reports) Replace(former Start, now time.Time) {
+func (r *Reports) Replace(former Run, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if b := r.starts[former]; b != nil && !b.stopped {
@@ -177,7 +177,7 @@ func (r *Reports) heardUnnamed(callerName string, now time.Time) (fresh bool) {
 }
 
 // seen records that a start was heard from now.
-func (r *Reports) seen(at Start, b *boot, now time.Time) {
+func (r *Reports) seen(at Run, b *run, now time.Time) {
 	b.Heard = clock.Later(b.Heard, now)
 	b.caller.heard = clock.Later(b.caller.heard, now)
 	r.latest[at.ID] = at.Boot
@@ -185,12 +185,12 @@ func (r *Reports) seen(at Start, b *boot, now time.Time) {
 
 // find returns the start to which a request belongs, and adds it if it is new. A verifier may
 // leave out its boot when it polls, but not when it reports.
-func (r *Reports) find(at Start, now time.Time) (start Start, fresh bool) {
+func (r *Reports) find(at Run, now time.Time) (start Run, fresh bool) {
 	if r.starts[at] != nil {
 		return at, false
 	}
 	last := r.latest[at.ID]
-	former := Start{at.ID, last}
+	former := Run{at.ID, last}
 	known := r.starts[former] != nil && !r.starts[former].stopped
 	switch {
 	case known && at.Boot == "":
@@ -202,13 +202,13 @@ func (r *Reports) find(at Start, now time.Time) (start Start, fresh bool) {
 		return at, false
 	}
 	r.makeRoom(now)
-	r.add(at, &boot{ID: at.Boot})
+	r.add(at, &run{ID: at.Boot})
 	r.dirty = true
 	return at, true
 }
 
 // add remembers a start.
-func (r *Reports) add(at Start, b *boot) {
+func (r *Reports) add(at Run, b *run) {
 	if r.callers[at.Caller] == nil {
 		r.callers[at.Caller] = &caller{}
 	}
@@ -219,9 +219,9 @@ func (r *Reports) add(at Start, b *boot) {
 }
 
 // public returns what is known of a start.
-func (r *Reports) public(at Start, b *boot) Verifier {
+func (r *Reports) public(at Run, b *run) Verifier {
 	return Verifier{
-		Start: at, LastSeen: b.Heard, HeardUntil: b.heardUntil(), ReportedThrough: b.Through, MaxStale: b.maxStale(r.latest[at.ID] != at.Boot),
+		Run: at, LastSeen: b.Heard, HeardUntil: b.heardUntil(), ReportedThrough: b.Through, MaxStale: b.maxStale(r.latest[at.ID] != at.Boot),
 	}
 }
 
@@ -246,7 +246,7 @@ func (r *Reports) Verifiers(now time.Time) []Verifier {
 // isPast reports whether a start that has not signed off is of no interest any more: it accepts
 // nothing from its memory, and another start of the verifier was heard from since, or none for
 // silentLife.
-func (r *Reports) isPast(at Start, b *boot, now time.Time) bool {
+func (r *Reports) isPast(at Run, b *run, now time.Time) bool {
 	v := r.public(at, b)
 	return !v.AcceptsUntil().After(now) && (r.latest[at.ID] != at.Boot || now.Sub(v.HeardUntil) >= silentLife)
 }
@@ -259,10 +259,10 @@ func (r *Reports) Others(now time.Time) []Verifier {
 	defer r.mu.Unlock()
 	var all []Verifier
 	if r.forgotten != nil {
-		all = append(all, r.public(Start{}, r.forgotten))
+		all = append(all, r.public(Run{}, r.forgotten))
 	}
 	if u := r.unnamed; u != nil {
-		all = append(all, Verifier{Start: Start{ID: ID{Caller: u.Caller}}, LastSeen: u.LastSeen, HeardUntil: u.LastSeen, MaxStale: cacheLife})
+		all = append(all, Verifier{Run: Run{ID: ID{Caller: u.Caller}}, LastSeen: u.LastSeen, HeardUntil: u.LastSeen, MaxStale: cacheLife})
 	}
 	return slices.DeleteFunc(all, func(v Verifier) bool { return !v.AcceptsUntil().After(now) })
 }
@@ -271,7 +271,7 @@ func (r *Reports) Others(now time.Time) []Verifier {
 // count, which must count the use in the report. A report that is too far behind the
 // highest one of its start counts as a repetition. through is the time up to which the
 // report is complete, or zero if the verifier did not say. A time after now counts as now.
-func (r *Reports) Accept(at Start, sequence uint64, through, now time.Time, count func()) (fresh bool) {
+func (r *Reports) Accept(at Run, sequence uint64, through, now time.Time, count func()) (fresh bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	at, _ = r.find(at, now)
@@ -318,9 +318,9 @@ func (r *Reports) Known(since, now time.Time) (through, from time.Time, why stri
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	through, from = now, r.lost
-	var slowest Start
-	var slow *boot
-	look := func(at Start, b *boot) {
+	var slowest Run
+	var slow *run
+	look := func(at Run, b *run) {
 		v := r.public(at, b)
 		switch until := v.AcceptsUntil(); {
 		case b.stopped, until.Before(since):
@@ -336,7 +336,7 @@ func (r *Reports) Known(since, now time.Time) (through, from time.Time, why stri
 		look(at, b)
 	}
 	if r.forgotten != nil {
-		look(Start{}, r.forgotten)
+		look(Run{}, r.forgotten)
 	}
 	if slow != nil {
 		why = r.behind(slowest, slow, now)
@@ -355,15 +355,15 @@ func (r *Reports) Known(since, now time.Time) (through, from time.Time, why stri
 	return through, from, why
 }
 
-func (s Start) compare(other Start) int {
+func (s Run) compare(other Run) int {
 	return cmp.Or(strings.Compare(s.ID.String(), other.ID.String()), strings.Compare(s.Boot, other.Boot))
 }
 
 // behind returns a text for people that says up to when a start has reported.
-func (r *Reports) behind(at Start, b *boot, now time.Time) string {
+func (r *Reports) behind(at Run, b *run, now time.Time) string {
 	who := "a verifier that is not remembered any more, last heard from at " + b.Heard.UTC().Format(time.RFC3339) + ","
 	if b != r.forgotten {
-		starts := make([]Start, 0, len(r.starts))
+		starts := make([]Run, 0, len(r.starts))
 		for other, b := range r.starts {
 			if !b.stopped && !r.isPast(other, b, now) {
 				starts = append(starts, other)

@@ -16,8 +16,8 @@ import (
 func at(d time.Duration) time.Time { return start.Add(d) }
 
 // from returns a start of the verifier whose ID has this stored form.
-func from(id, boot string) verifiers.Start {
-	return verifiers.Start{ID: verifiers.ParseID(id), Boot: boot}
+func from(id, boot string) verifiers.Run {
+	return verifiers.Run{ID: verifiers.ParseID(id), Boot: boot}
 }
 
 func TestAReportCountsOnceAndInAnyOrder(t *testing.T) {
@@ -129,7 +129,7 @@ func TestAStartThatIsForgottenStillCounts(t *testing.T) {
 					if v.Name == "edge" {
 						t.Fatal("it is still remembered")
 					}
-					r.Accept(v.Start, 1, at(3*time.Minute), at(3*time.Minute), func() {})
+					r.Accept(v.Run, 1, at(3*time.Minute), at(3*time.Minute), func() {})
 				}
 				if through, _, why := r.Known(start, at(3*time.Minute)); through.After(at(time.Minute)) || !strings.Contains(why, "not remembered any more") {
 					t.Errorf("of a version superseded before, use is known through %s: %q", through, why)
@@ -229,7 +229,7 @@ func TestAVerifierThatIsHeardDelaysDrainedUntilItReports(t *testing.T) {
 	if got, fresh := r.Heard(from("c|edge", ""), 10*time.Minute, at(5*time.Minute)); got != edge || fresh {
 		t.Errorf("it belongs to %+v, new %v", got, fresh)
 	}
-	want := verifiers.Verifier{Start: edge, LastSeen: at(5 * time.Minute), HeardUntil: at(5 * time.Minute), ReportedThrough: at(2 * time.Minute), MaxStale: 10 * time.Minute}
+	want := verifiers.Verifier{Run: edge, LastSeen: at(5 * time.Minute), HeardUntil: at(5 * time.Minute), ReportedThrough: at(2 * time.Minute), MaxStale: 10 * time.Minute}
 	if got := r.Verifiers(at(5 * time.Minute)); len(got) != 1 || got[0] != want {
 		t.Errorf("known are %+v", got)
 	}
@@ -248,7 +248,7 @@ func TestAPollWithoutABootIsNotThatOfAnEndedStart(t *testing.T) {
 	}
 	reports := from("c|edge", "b") // a report has a boot, and is from the same program
 	r.Accept(reports, 1, start, start, func() {})
-	if all := r.Verifiers(start); len(all) != 1 || all[0].Start != reports {
+	if all := r.Verifiers(start); len(all) != 1 || all[0].Run != reports {
 		t.Errorf("after a report, known are %+v", all)
 	}
 }
@@ -258,18 +258,18 @@ func TestAPollWithoutABootIsNotThatOfAnEndedStart(t *testing.T) {
 func TestAStartCountsUntilItSignsOffOrItsTimeIsOver(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		end func(r *verifiers.Reports, at verifiers.Start)
+		end func(r *verifiers.Reports, at verifiers.Run)
 		// until is until when the start may accept keys, and from since when use is known. After
 		// the restart of the plugin, the start may have been heard from until then.
 		until, from time.Duration
 		// silent is set if the verifier does not say its max_stale.
 		silent bool
 	}{
-		"it signs off": {end: func(r *verifiers.Reports, at verifiers.Start) { r.SignOff(at) }},
-		"it is killed": {end: func(*verifiers.Reports, verifiers.Start) {}, until: 15 * time.Minute, from: 15 * time.Minute},
-		"it is killed, and had not said its max_stale": {end: func(*verifiers.Reports, verifiers.Start) {}, until: 15 * time.Minute, from: 15 * time.Minute, silent: true},
-		"it has lost some uses":                        {end: func(r *verifiers.Reports, former verifiers.Start) { r.Replace(former, at(2*time.Minute)) }, from: 2 * time.Minute},
-		"it signs off too early":                       {end: func(r *verifiers.Reports, at verifiers.Start) { r.SignOff(at); r.Heard(at, 10*time.Minute, start) }},
+		"it signs off": {end: func(r *verifiers.Reports, at verifiers.Run) { r.SignOff(at) }},
+		"it is killed": {end: func(*verifiers.Reports, verifiers.Run) {}, until: 15 * time.Minute, from: 15 * time.Minute},
+		"it is killed, and had not said its max_stale": {end: func(*verifiers.Reports, verifiers.Run) {}, until: 15 * time.Minute, from: 15 * time.Minute, silent: true},
+		"it has lost some uses":                        {end: func(r *verifiers.Reports, former verifiers.Run) { r.Replace(former, at(2*time.Minute)) }, from: 2 * time.Minute},
+		"it signs off too early":                       {end: func(r *verifiers.Reports, at verifiers.Run) { r.SignOff(at); r.Heard(at, 10*time.Minute, start) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -279,12 +279,12 @@ func TestAStartCountsUntilItSignsOffOrItsTimeIsOver(t *testing.T) {
 			if tc.silent {
 				stale = 0
 			}
-			for _, at := range []verifiers.Start{ends, lives} {
+			for _, at := range []verifiers.Run{ends, lives} {
 				if _, fresh := r.Heard(at, stale, start); !fresh {
 					t.Errorf("%v is not new", at)
 				}
 			}
-			report := func(r *verifiers.Reports, who verifiers.Start, minute int) {
+			report := func(r *verifiers.Reports, who verifiers.Run, minute int) {
 				r.Heard(who, stale, at(time.Duration(minute)*time.Minute))
 				r.Accept(who, uint64(minute), at(time.Duration(minute)*time.Minute), at(time.Duration(minute)*time.Minute), func() {})
 			}
@@ -322,9 +322,9 @@ func TestAThousandVerifiersAreRemembered(t *testing.T) {
 	t.Parallel()
 	const uuid = "01234567-89ab-cdef-0123-456789abcdef"
 	long := func(i int) string { return fmt.Sprintf("entity:%s|%s%04d", uuid, strings.Repeat("v", 124), i) }
-	for what, which := range map[string]func(i int) verifiers.Start{
-		"names": func(i int) verifiers.Start { return from(long(i), uuid[1:]) },
-		"boots": func(i int) verifiers.Start { return from(long(0), fmt.Sprint(uuid[4:], i)) },
+	for what, which := range map[string]func(i int) verifiers.Run{
+		"names": func(i int) verifiers.Run { return from(long(i), uuid[1:]) },
+		"boots": func(i int) verifiers.Run { return from(long(0), fmt.Sprint(uuid[4:], i)) },
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()

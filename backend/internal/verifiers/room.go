@@ -13,13 +13,13 @@ const Max = 1000
 
 // leastHeard returns the start to forget if there are too many. It is one of the caller
 // that has the most: the first in the order of compare. There must be at least one start.
-func leastHeard[V any](all map[Start]V, compare func(a, b V) int) Start {
+func leastHeard[V any](all map[Run]V, compare func(a, b V) int) Run {
 	count, most := map[string]int{}, 0
 	for at := range all {
 		count[at.Caller]++
 		most = max(most, count[at.Caller])
 	}
-	var least Start
+	var least Run
 	found := false
 	for at, v := range all {
 		if count[at.Caller] < most {
@@ -52,11 +52,11 @@ func (r *Reports) makeRoom(now time.Time) {
 
 // dropOldest forgets a start of the caller that has the most: the one that was silent longest.
 func (r *Reports) dropOldest(now time.Time) {
-	r.drop(leastHeard(r.starts, func(a, b *boot) int { return a.Heard.Compare(b.Heard) }), now)
+	r.drop(leastHeard(r.starts, func(a, b *run) int { return a.Heard.Compare(b.Heard) }), now)
 }
 
 // drop forgets a start.
-func (r *Reports) drop(at Start, now time.Time) {
+func (r *Reports) drop(at Run, now time.Time) {
 	b := r.starts[at]
 	if !b.stopped {
 		r.forget(r.public(at, b), now)
@@ -85,7 +85,7 @@ func (r *Reports) forget(v Verifier, now time.Time) {
 	case !v.AcceptsUntil().After(now):
 		r.lose(v.AcceptsUntil())
 	case f == nil:
-		f = &boot{Heard: v.HeardUntil, Through: v.ReportedThrough, MaxStale: stale}
+		f = &run{Heard: v.HeardUntil, Through: v.ReportedThrough, MaxStale: stale}
 	default:
 		f.Heard, f.MaxStale = clock.Later(f.Heard, v.HeardUntil), max(f.MaxStale, stale)
 		if v.ReportedThrough.Before(f.Through) {

@@ -39,7 +39,7 @@ type storedReports struct {
 // what is here.
 type storedVerifier struct {
 	// Boots are the starts, the last one last.
-	Boots    []*boot   `json:"boots,omitempty"`
+	Boots    []*run    `json:"boots,omitempty"`
 	LastSeen time.Time `json:"last_seen"`
 	Through  time.Time `json:"reported_through,omitzero"`
 	Since    time.Time `json:"since,omitzero"`
@@ -64,7 +64,7 @@ func CheckReports(data []byte) error {
 // say their max_stale. So for longestStale no version is known to be unused. Reports that were
 // counted may count twice.
 func NewReports(data []byte, now time.Time) *Reports {
-	r := &Reports{saving: make(chan struct{}, 1), starts: map[Start]*boot{}, latest: map[ID]string{}, callers: map[string]*caller{}}
+	r := &Reports{saving: make(chan struct{}, 1), starts: map[Run]*run{}, latest: map[ID]string{}, callers: map[string]*caller{}}
 	if data == nil {
 		return r
 	}
@@ -76,14 +76,14 @@ func NewReports(data []byte, now time.Time) *Reports {
 		case v == nil || slices.Contains(v.Boots, nil):
 			damaged = true
 		case id == ID{}:
-			r.forgotten = &boot{Heard: v.LastSeen, Through: v.Through, MaxStale: v.MaxStale}
+			r.forgotten = &run{Heard: v.LastSeen, Through: v.Through, MaxStale: v.MaxStale}
 			r.lost = clock.Later(r.lost, v.Since)
 		default:
 			r.lost = clock.Later(r.lost, v.Since)
 			for _, b := range v.starts() {
 				r.exact = r.exact || !b.HeardUntil.IsZero()
 				b.restore(now)
-				r.add(Start{id, b.ID}, b)
+				r.add(Run{id, b.ID}, b)
 			}
 		}
 	}
@@ -100,9 +100,9 @@ func NewReports(data []byte, now time.Time) *Reports {
 
 // starts returns the starts of v, the last one last. They have what v says for all of them. The
 // last one also has what v says of the time: earlier releases kept that only for the verifier.
-func (v *storedVerifier) starts() []*boot {
+func (v *storedVerifier) starts() []*run {
 	if len(v.Boots) == 0 {
-		v.Boots = []*boot{{}}
+		v.Boots = []*run{{}}
 	}
 	for _, b := range v.Boots {
 		b.MaxStale = cmp.Or(b.MaxStale, v.MaxStale)
@@ -120,7 +120,7 @@ func (v *storedVerifier) starts() []*boot {
 
 // restore sets what is not stored of a start. If no bit of Seen is there, every report up to
 // Highest has come or was given up.
-func (b *boot) restore(now time.Time) {
+func (b *run) restore(now time.Time) {
 	b.stored, b.perhaps = b.Heard, clock.NoLater(now, cmp.Or(b.HeardUntil, b.Heard.Add(seenLag)))
 	b.HeardUntil = time.Time{}
 	if b.Highest > 0 && b.Seen == [window / 64]uint64{} {
@@ -234,7 +234,7 @@ func (r *Reports) stored(brief bool) map[ID]*storedVerifier {
 
 // sum sorts the starts of v, and sets what v says for all of them.
 func (v *storedVerifier) sum() {
-	slices.SortFunc(v.Boots, func(a, b *boot) int { return cmp.Or(a.Heard.Compare(b.Heard), strings.Compare(a.ID, b.ID)) })
+	slices.SortFunc(v.Boots, func(a, b *run) int { return cmp.Or(a.Heard.Compare(b.Heard), strings.Compare(a.ID, b.ID)) })
 	v.Through = v.Boots[0].Through
 	for _, b := range v.Boots {
 		v.LastSeen, v.MaxStale = b.Heard, max(v.MaxStale, b.MaxStale)
@@ -254,7 +254,7 @@ func (v *storedVerifier) sum() {
 
 // shorten leaves out details of b, for when all starts together exceed maxStored: parts of a
 // second, and the bits that restore can set.
-func (b *boot) shorten() {
+func (b *run) shorten() {
 	if whole := b.Heard.Truncate(time.Second); whole.Before(b.Heard) {
 		b.Heard = whole.Add(time.Second)
 	}

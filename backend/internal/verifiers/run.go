@@ -19,8 +19,8 @@ const (
 	longestStale = 24 * time.Hour
 )
 
-// boot is what is known of one start of a verifier.
-type boot struct {
+// run is what is known of one run of a verifier.
+type run struct {
 	// ID is the text that the verifier gives for this start. It is empty if it gives none.
 	ID string `json:"boot"`
 	// Highest is the highest sequence. Bit i of Seen is set if the sequence that is i lower
@@ -55,12 +55,12 @@ type boot struct {
 }
 
 // heardUntil returns the latest time at which b may have been heard from.
-func (b *boot) heardUntil() time.Time { return clock.Later(b.Heard, b.perhaps) }
+func (b *run) heardUntil() time.Time { return clock.Later(b.Heard, b.perhaps) }
 
 // maxStale returns how long b accepts what it knows without an answer of Vault. replaced is set
 // if another start of the verifier was heard from since: one that does not say it then has the
 // default of sdk/verifier.
-func (b *boot) maxStale(replaced bool) time.Duration {
+func (b *run) maxStale(replaced bool) time.Duration {
 	switch {
 	case b.MaxStale > 0:
 		return time.Duration(b.MaxStale) * time.Second
@@ -72,7 +72,7 @@ func (b *boot) maxStale(replaced bool) time.Duration {
 
 // count records a sequence and reports whether it is new. One that is window or more behind
 // the highest counts as known.
-func (b *boot) count(sequence uint64) bool {
+func (b *run) count(sequence uint64) bool {
 	if sequence > b.Highest {
 		b.shift(sequence - b.Highest)
 		b.Highest = sequence
@@ -86,7 +86,7 @@ func (b *boot) count(sequence uint64) bool {
 }
 
 // shift moves the bits of Seen after the highest sequence has grown by n.
-func (b *boot) shift(n uint64) {
+func (b *run) shift(n uint64) {
 	for ; n >= 64; n -= 64 {
 		copy(b.Seen[1:], b.Seen[:])
 		b.Seen[0] = 0
@@ -105,7 +105,7 @@ func (b *boot) shift(n uint64) {
 
 // advance moves b.Through to the time up to which no report is missing. A report that has not
 // come after gapLife is given up: then advance returns true, because the use in it is lost.
-func (b *boot) advance(now time.Time) (lost bool) {
+func (b *run) advance(now time.Time) (lost bool) {
 	for b.Low < b.Highest && b.Highest-b.Low <= window {
 		behind := b.Highest - b.Low - 1
 		if b.Seen[behind/64]&(1<<(behind%64)) == 0 {
@@ -129,7 +129,7 @@ func (b *boot) advance(now time.Time) (lost bool) {
 
 // reported returns the time up to which b has reported. A time after now is ignored: the
 // verifier said it before the clock was set back.
-func (b *boot) reported(now time.Time) time.Time {
+func (b *run) reported(now time.Time) time.Time {
 	if b.Through.After(now) {
 		return time.Time{}
 	}
