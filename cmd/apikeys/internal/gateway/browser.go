@@ -61,7 +61,7 @@ func (o origins) allowed(h verifierhttp.Headers) string {
 // preflight returns the method that a browser asks about with q, whose own method is
 // OPTIONS. If q is not a preflight request, or if its page may not use the API, it returns
 // OPTIONS and false.
-func (o origins) preflight(q *question) (method string, ok bool) {
+func (o origins) preflight(q *authRequest) (method string, ok bool) {
 	if o.allowed(q.headers) == "" {
 		return q.method, false
 	}

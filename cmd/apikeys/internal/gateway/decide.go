@@ -26,8 +26,8 @@ func newPolicy(p Policy, named listenerFiles) *policy {
 	return &policy{Policy: p, listenerFiles: named, identity: newIdentity(p.Identity)}
 }
 
-// question is a request that a proxy asks about.
-type question struct {
+// authRequest is a request that a proxy asks about.
+type authRequest struct {
 	method, host string
 	// uri is the path and the query, as the client sent them.
 	uri     string
@@ -35,7 +35,7 @@ type question struct {
 	client  netip.Addr
 }
 
-// decision is the answer to a question.
+// decision is the answer to an authRequest.
 type decision struct {
 	reason Reason
 	// route is nil if none was found.
@@ -51,7 +51,7 @@ type decision struct {
 // decide decides whether a request may pass. That takes at most decision_timeout: if
 // Vault must be asked and does not answer in time, the reason is ReasonUnavailable. The
 // decision does not hold the key.
-func (p *policy) decide(ctx context.Context, v verifierhttp.Verifier, q question) decision {
+func (p *policy) decide(ctx context.Context, v verifierhttp.Verifier, q authRequest) decision {
 	if q.method == "" || q.uri == "" {
 		return decision{reason: ReasonNotTold}
 	}

@@ -103,16 +103,16 @@ func headersOf(r *authv3.AttributeContext_HttpRequest) envoyHeaders {
 
 // askEnvoy is ask for Envoy. The message has Envoy's own description of the request, so
 // nothing comes from header fields of the client.
-func (p *policy) askEnvoy(ctx context.Context, req *authv3.CheckRequest) (question, decision) {
+func (p *policy) askEnvoy(ctx context.Context, req *authv3.CheckRequest) (authRequest, decision) {
 	if from, ok := peer.FromContext(ctx); ok && from.Addr != nil {
 		if addr := peeraddr.Parse(from.Addr.String()); addr.IsValid() && !p.Proxies.trust(addr) {
-			return question{client: addr}, decision{reason: ReasonUntrusted}
+			return authRequest{client: addr}, decision{reason: ReasonUntrusted}
 		}
 	}
 	attributes := req.GetAttributes()
 	r := attributes.GetRequest().GetHttp()
 	h := headersOf(r)
-	q := question{method: r.GetMethod(), host: r.GetHost(), uri: r.GetPath(), headers: h}
+	q := authRequest{method: r.GetMethod(), host: r.GetHost(), uri: r.GetPath(), headers: h}
 	// An address that is missing or cannot be read stays unknown.
 	if addr, err := netip.ParseAddr(attributes.GetSource().GetAddress().GetSocketAddress().GetAddress()); err == nil {
 		q.client = p.Proxies.client(addr.Unmap(), h.Values(fieldFor))

@@ -80,12 +80,12 @@ func refuseHTTP(w http.ResponseWriter, p *policy, d *decision, asJSON bool) {
 // ask returns the request that a proxy asks about. If that cannot be decided, it
 // returns a decision with a reason: the peer is not a trusted proxy, or a field is
 // missing or comes twice, as happens if a proxy adds its own to that of the client.
-func (p *policy) ask(r *http.Request) (question, decision) {
+func (p *policy) ask(r *http.Request) (authRequest, decision) {
 	peer := peeraddr.Parse(r.RemoteAddr) // none for a Unix socket, which is trusted
 	if peer.IsValid() && !p.Proxies.trust(peer) {
-		return question{client: peer}, decision{reason: ReasonUntrusted}
+		return authRequest{client: peer}, decision{reason: ReasonUntrusted}
 	}
-	q := question{headers: r.Header, client: p.Proxies.client(peer, r.Header[fieldFor])}
+	q := authRequest{headers: r.Header, client: p.Proxies.client(peer, r.Header[fieldFor])}
 	var told [3]string
 	for i, field := range [...]string{fieldMethod, fieldURI, fieldHost} {
 		values := r.Header[field]

@@ -84,7 +84,7 @@ func (m *metrics) reloadFailed() {
 // observe counts a request, and logs it if the access log asks for that. Neither the
 // metrics nor the log get the key, the path, or any text that the client chose, except for the id in
 // a key that is well-formed.
-func (g *Gateway) observe(ctx context.Context, p *policy, protocol string, q *question, d *decision, took time.Duration) {
+func (g *Gateway) observe(ctx context.Context, p *policy, protocol string, q *authRequest, d *decision, took time.Duration) {
 	status := d.reason.Status()
 	route := "none"
 	if d.route != nil {

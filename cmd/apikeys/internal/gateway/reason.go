@@ -21,7 +21,7 @@ const (
 	// ReasonPublic means that the route is public.
 	ReasonPublic Reason = "PUBLIC"
 	// ReasonPreflight means that a browser asks whether a page may send a request. Such
-	// a question has no key.
+	// a request has no key.
 	ReasonPreflight Reason = "PREFLIGHT"
 	// ReasonNoKey, ReasonSeveralKeys and ReasonBadAuthorization mean that the request
 	// does not present exactly one key.
@@ -32,7 +32,7 @@ const (
 	// the path or the method in several ways, which lead to different routes.
 	ReasonNoRoute Reason = "NO_ROUTE"
 	ReasonPath    Reason = "AMBIGUOUS_PATH"
-	// ReasonUntrusted means that the question does not come from a trusted proxy.
+	// ReasonUntrusted means that the request does not come from a trusted proxy.
 	// ReasonNotTold means that the proxy did not say what the request is, or said it
 	// twice.
 	ReasonUntrusted Reason = "UNTRUSTED_PROXY"
