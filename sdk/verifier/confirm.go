@@ -68,12 +68,12 @@ func (v *Verifier) unusable() []keyID {
 // engine has answered.
 func (v *Verifier) confirmBatch(ids []keyID) bool {
 	f := v.feed.Load()
-	var batch []*question
+	var batch []*pendingLookup
 	for _, id := range ids {
 		if e := v.cache.peek(id); e != nil && !e.usable(f) {
-			batch = append(batch, &question{subject: subject{id: id}, done: make(chan struct{})})
+			batch = append(batch, &pendingLookup{subject: subject{id: id}, done: make(chan struct{})})
 		}
 	}
 	v.lookUp(batch)
-	return !slices.ContainsFunc(batch, func(f *question) bool { return f.err != nil })
+	return !slices.ContainsFunc(batch, func(f *pendingLookup) bool { return f.err != nil })
 }

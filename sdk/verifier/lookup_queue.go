@@ -30,10 +30,10 @@ type subject struct {
 // which no token has.
 var anyImport = subject{digest: token.Sum("")}
 
-// question is one of those that the next lookup asks. Requests that arrive before it is sent
+// pendingLookup is one of the questions that the next lookup asks. Requests that arrive before it is sent
 // share it, because the answer is then newer than each of them. Nothing in it changes
 // once done is closed.
-type question struct {
+type pendingLookup struct {
 	subject
 	waiting int
 	// fromMemory means that no budget has paid for the question. The engine then
@@ -70,19 +70,19 @@ type lookupQueue struct {
 	patient int           // the greatest number of requests that wait
 	pause   time.Duration // the pause after a lookup for several requests
 
-	mu        sync.Mutex
-	next      mono                  // when the next lookup may be sent
-	questions map[subject]*question // not sent yet
-	urgent    []*question
-	quiet     []*question
-	sending   int  // the number of senders that run
-	coming    bool // one of them is about to take a lookup
-	waiting   int
-	stopping  bool
+	mu       sync.Mutex
+	next     mono                       // when the next lookup may be sent
+	pending  map[subject]*pendingLookup // not sent yet
+	urgent   []*pendingLookup
+	quiet    []*pendingLookup
+	sending  int  // the number of senders that run
+	coming   bool // one of them is about to take a lookup
+	waiting  int
+	stopping bool
 }
 
 func newLookupQueue(v *Verifier, senders, queue int, pause time.Duration) *lookupQueue {
-	return &lookupQueue{v: v, senders: senders, queue: queue, pause: pause, patient: min(queue, maxWaiting), questions: map[subject]*question{}}
+	return &lookupQueue{v: v, senders: senders, queue: queue, pause: pause, patient: min(queue, maxWaiting), pending: map[subject]*pendingLookup{}}
 }
 
 // ask asks the engine about s and waits for the answer. The question is sent after the
@@ -91,7 +91,7 @@ func newLookupQueue(v *Verifier, senders, queue int, pause time.Duration) *looku
 // engine is still asked, but answers only what it has in memory. ask returns errLimited if
 // it gets no answer because a budget is empty or too many requests wait, and an
 // ErrUnavailable if ctx ends first.
-func (l *lookupQueue) ask(ctx context.Context, s subject, paid *charges, from *budget) (*question, error) {
+func (l *lookupQueue) ask(ctx context.Context, s subject, paid *charges, from *budget) (*pendingLookup, error) {
 	f, err := l.join(s, paid, from)
 	if err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func (l *lookupQueue) ask(ctx context.Context, s subject, paid *charges, from *b
 	return f, f.err
 }
 
-func (l *lookupQueue) join(s subject, by *charges, from *budget) (*question, error) {
+func (l *lookupQueue) join(s subject, by *charges, from *budget) (*pendingLookup, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.stopping {
@@ -125,15 +125,15 @@ func (l *lookupQueue) join(s subject, by *charges, from *budget) (*question, err
 		l.v.stats.limited.Add(1)
 		return nil, errLimited
 	}
-	f := l.questions[s]
+	f := l.pending[s]
 	if f == nil {
 		paid := s == anyImport || by.pay(from, l.v.now())
-		if len(l.questions) >= l.queue || !paid && (from != &l.v.budgets.strangers || !l.v.mount.Load().fromMemory) {
+		if len(l.pending) >= l.queue || !paid && (from != &l.v.budgets.strangers || !l.v.mount.Load().fromMemory) {
 			l.v.stats.limited.Add(1)
 			return nil, errLimited
 		}
-		f = &question{subject: s, fromMemory: !paid, done: make(chan struct{})}
-		l.questions[s] = f
+		f = &pendingLookup{subject: s, fromMemory: !paid, done: make(chan struct{})}
+		l.pending[s] = f
 	} else if f.fromMemory && by.pay(from, l.v.now()) {
 		f.fromMemory = false
 	}
@@ -221,12 +221,12 @@ func (l *lookupQueue) refetch(ids []keyID) {
 	defer l.mu.Unlock()
 	for _, id := range ids {
 		s := subject{id: id}
-		if l.stopping || len(l.questions) >= l.queue {
+		if l.stopping || len(l.pending) >= l.queue {
 			break
 		}
-		if l.questions[s] == nil {
-			f := &question{subject: s, done: make(chan struct{})}
-			l.questions[s] = f
+		if l.pending[s] == nil {
+			f := &pendingLookup{subject: s, done: make(chan struct{})}
+			l.pending[s] = f
 			l.quiet = append(l.quiet, f)
 		}
 	}
@@ -249,8 +249,8 @@ func (l *lookupQueue) stop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.stopping = true
-	for s, f := range l.questions {
-		delete(l.questions, s)
+	for s, f := range l.pending {
+		delete(l.pending, s)
 		f.err = errClosed
 		close(f.done)
 	}

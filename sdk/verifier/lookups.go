@@ -67,19 +67,19 @@ func (l *lookupQueue) hold() {
 
 // take removes the questions of the next lookup from the queues, those that requests wait
 // for first, and leaves the rest to another sender. It returns nil if there are none.
-func (l *lookupQueue) take() []*question {
+func (l *lookupQueue) take() []*pendingLookup {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.coming = false
-	var batch []*question
-	for _, queue := range []*[]*question{&l.urgent, &l.quiet} {
+	var batch []*pendingLookup
+	for _, queue := range []*[]*pendingLookup{&l.urgent, &l.quiet} {
 		n := 0
 		for _, f := range *queue {
-			if l.questions[f.subject] == f { // else it was sent from the other queue
+			if l.pending[f.subject] == f { // else it was sent from the other queue
 				if len(batch) == batchItems {
 					break
 				}
-				delete(l.questions, f.subject)
+				delete(l.pending, f.subject)
 				batch = append(batch, f)
 			}
 			n++
@@ -98,7 +98,7 @@ func (l *lookupQueue) take() []*question {
 // lookUp asks the engine about a batch and wakes the requests that wait for the
 // answers. If a lookup is refused, perhaps for its size, it is divided, and later ones
 // are not larger than its halves.
-func (v *Verifier) lookUp(batch []*question) {
+func (v *Verifier) lookUp(batch []*pendingLookup) {
 	for len(batch) > 0 {
 		part := batch[:min(len(batch), int(v.lookupItems.Load()))]
 		err := v.askFor(part)
@@ -124,7 +124,7 @@ func (v *Verifier) lookUp(batch []*question) {
 
 // askFor asks the engine about these questions in one lookup, and stores in each what was
 // answered about it.
-func (v *Verifier) askFor(part []*question) error {
+func (v *Verifier) askFor(part []*pendingLookup) error {
 	request := requestFor(part)
 	if v.noMemory.Load() {
 		request.InMemory = nil
@@ -173,7 +173,7 @@ func refused(err error) bool {
 // questions are worth asking, never whether a key is refused.
 type mountFacts struct{ noImports, fromMemory bool }
 
-func requestFor(batch []*question) LookupRequest {
+func requestFor(batch []*pendingLookup) LookupRequest {
 	var r LookupRequest
 	for _, f := range batch {
 		switch {

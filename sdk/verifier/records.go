@@ -208,7 +208,7 @@ func (v *Verifier) forget(id keyID) {
 
 // fill stores in f what was answered about it. The outcome stays unanswered if the answer
 // has nothing about it or is outdated.
-func (a *answered) fill(f *question) {
+func (a *answered) fill(f *pendingLookup) {
 	asked := f.id.String()
 	if f.id != (keyID{}) {
 		f.record = a.records[f.id]

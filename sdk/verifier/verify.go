@@ -251,7 +251,7 @@ func (v *Verifier) askAndJudge(ctx context.Context, p *presented, cached *entry,
 // isNobodys refuses a token that, by the answer f, belongs to no key. If no key has the
 // id in it either, the digest is cached as negative: the feed would name a key that is
 // made with this id.
-func (v *Verifier) isNobodys(p *presented, f *question, noSuchID bool) Result {
+func (v *Verifier) isNobodys(p *presented, f *pendingLookup, noSuchID bool) Result {
 	if noSuchID {
 		v.negatives.put(p.digest, negative{id: p.id, generation: f.generation, seq: f.seq, until: f.clock.sent + mono(negativeLife)})
 	}
@@ -269,7 +269,7 @@ func (v *Verifier) namedLately(id keyID) bool {
 // judge decides by the record in f, which was asked for after the request arrived. It
 // refuses a version because of its end only once that end has come by every possible
 // reading of Vault's clock.
-func (v *Verifier) judge(ctx context.Context, f *question, version *record.Version, p *presented) (Result, error) {
+func (v *Verifier) judge(ctx context.Context, f *pendingLookup, version *record.Version, p *presented) (Result, error) {
 	now := v.now()
 	late := f.record.Judge(vaultTime(f.clock.latest(now)), version, p.query)
 	if late.Code == record.CodeValid {
