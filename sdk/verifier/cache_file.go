@@ -65,7 +65,7 @@ type cacheFile struct {
 	since mono
 	// written is the place up to which the file has all changes. It is nil if Vault need not know what
 	// the file has. progress gets a value each time it changes.
-	written  *place
+	written  *feedPosition
 	progress chan struct{}
 	// boot is that of the last answer. former is that in a file which is not replaced yet, and reported is
 	// set if it had reported all uses.
@@ -148,8 +148,8 @@ func (c *cacheFile) shut() {
 
 // confirmed returns the place in the feed that Vault is told: that of f, or an earlier one if the file
 // does not have all changes yet.
-func (c *cacheFile) confirmed(f *feedState) place {
-	told := place{f.epoch, f.seq}
+func (c *cacheFile) confirmed(f *feedState) feedPosition {
+	told := feedPosition{f.epoch, f.seq}
 	if c == nil {
 		return told
 	}
@@ -327,7 +327,7 @@ func (c *cacheFile) write() {
 	c.works()
 	c.length += int64(len(lines))
 	if last != nil {
-		c.confirm(turn, place{last.epoch, last.seq})
+		c.confirm(turn, feedPosition{last.epoch, last.seq})
 	}
 	if c.length > c.limit {
 		c.rewrite()
@@ -335,7 +335,7 @@ func (c *cacheFile) write() {
 }
 
 // confirm records that the file has all changes up to p, unless it was left in the meantime.
-func (c *cacheFile) confirm(turn int, p place) bool {
+func (c *cacheFile) confirm(turn int, p feedPosition) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.turn != turn {
@@ -397,7 +397,7 @@ func (c *cacheFile) rewrite() {
 	case err == nil:
 		c.length, c.limit = length, 2*length+leastRewrite
 		c.works()
-		if c.confirm(turn, place{f.epoch, f.seq}) {
+		if c.confirm(turn, feedPosition{f.epoch, f.seq}) {
 			c.mu.Lock()
 			c.settle()
 			c.mu.Unlock()
@@ -469,7 +469,7 @@ func (c *cacheFile) feedLine(f *feedState, boot string) *feedLine {
 	c.v.noteSuspension()
 	now := c.v.now()
 	return &feedLine{
-		Boot: boot, place: place{f.epoch, f.seq}, Vault: vaultTime(f.read), Sent: time.Duration(now - f.sent), Received: time.Duration(now - f.received),
+		Boot: boot, feedPosition: feedPosition{f.epoch, f.seq}, Vault: vaultTime(f.read), Sent: time.Duration(now - f.sent), Received: time.Duration(now - f.received),
 		Left: time.Duration(f.good - now), MaxStale: c.v.config.MaxStale, Written: c.v.machine(),
 	}
 }

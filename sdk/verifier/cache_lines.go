@@ -48,7 +48,7 @@ type cacheHead struct {
 type feedLine struct {
 	// Boot is that of the verifier that got the answer.
 	Boot string `json:"boot"`
-	place
+	feedPosition
 	// Reset means that no record before this line counts any more.
 	Reset   bool     `json:"reset,omitempty"`
 	Changed []string `json:"changed,omitempty"`
@@ -65,8 +65,8 @@ type feedLine struct {
 	Written  moment        `json:"written"`
 }
 
-// place is a place in the feed of changes.
-type place struct {
+// feedPosition is a position in the feed of changes.
+type feedPosition struct {
 	Epoch string `json:"epoch"`
 	Seq   uint64 `json:"seq"`
 }

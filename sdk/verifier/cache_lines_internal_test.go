@@ -22,7 +22,7 @@ func BenchmarkReadCacheFile(b *testing.B) {
 		}
 	}
 	write(cacheLine{Head: &cacheHead{Version: cacheVersion}})
-	write(cacheLine{Feed: &feedLine{place: place{"epoch", 1}, Reset: true}})
+	write(cacheLine{Feed: &feedLine{feedPosition: feedPosition{"epoch", 1}, Reset: true}})
 	const keys = 50_000
 	for i := range keys {
 		write(cacheLine{Seq: 1, Record: &record.Record{

@@ -45,7 +45,7 @@ func (c *cacheFile) load() {
 	defer c.mu.Unlock()
 	c.boot, c.former, c.reported = cmp.Or(c.boot, saved.last.Boot), saved.last.Boot, saved.reported
 	if resumed && c.v.feed.Load().generation == 0 { // else Vault has answered meanwhile
-		c.open, c.written = true, &saved.last.place
+		c.open, c.written = true, &saved.last.feedPosition
 		c.settle()
 	}
 }
