@@ -67,7 +67,7 @@ func (w *cutWorld) oneTick() int {
 		err = e.incidents.Sweep(w.t.Context())
 	}
 	if err == nil {
-		err = e.keeper.RefileLost(w.t.Context())
+		err = e.keeper.ReindexQueued(w.t.Context())
 	}
 	if err != nil {
 		return http.StatusInternalServerError
@@ -83,7 +83,7 @@ func (m *mount) still() {
 	}
 	e.stopTelling()
 	e.workers.bulk.Stop(clock.System().After)
-	e.workers.refile.Stop(clock.System().After)
+	e.workers.reindex.Stop(clock.System().After)
 	e.incidents.Stop()
 }
 

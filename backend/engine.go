@@ -87,9 +87,9 @@ type engine struct {
 const (
 	// maxReusedClaims bounds the claims in reusedClaims.
 	maxReusedClaims = 4096
-	// maxRefile bounds the keys that wait for a new entry in the due index. The others get one
+	// maxReindex bounds the keys that wait for a new entry in the due index. The others get one
 	// when they are next loaded.
-	maxRefile = 1024
+	maxReindex = 1024
 )
 
 // openEngine reads what an engine needs from storage, and makes its parts, each from those
@@ -105,7 +105,7 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 	s, err := store.Open(ctx, store.Leading(storage, access), b.clock, b.rand, writable, func(o *store.Options) {
 		o.Former = former
 		if writable {
-			o.Refile = worker.NewQueue[string](workers.refile, maxRefile)
+			o.Reindex = worker.NewQueue[string](workers.reindex, maxReindex)
 		}
 	})
 	if err != nil {
@@ -229,18 +229,18 @@ func evidenceRetention(s *store.Store) func(ctx context.Context) (time.Duration,
 }
 
 // backgroundWorkers do the work for which no request waits.
-type backgroundWorkers struct{ tick, bulk, refile, history, events, bus *worker.Worker }
+type backgroundWorkers struct{ tick, bulk, reindex, history, events, bus *worker.Worker }
 
 func newWorkers(logger hclog.Logger) *backgroundWorkers {
 	return &backgroundWorkers{
 		tick: worker.New("tick", logger), bulk: worker.New("jobs", logger),
-		refile: worker.New("refile", logger), history: worker.New("sightings", logger), events: worker.New("events", logger),
+		reindex: worker.New("refile", logger), history: worker.New("sightings", logger), events: worker.New("events", logger),
 		bus: worker.New("event bus", logger),
 	}
 }
 
 func (w *backgroundWorkers) all() []*worker.Worker {
-	return []*worker.Worker{w.tick, w.bulk, w.history, w.events, w.bus, w.refile}
+	return []*worker.Worker{w.tick, w.bulk, w.history, w.events, w.bus, w.reindex}
 }
 
 // start starts the workers. It wakes none: the first call of periodic does, within a minute. So
@@ -248,7 +248,7 @@ func (w *backgroundWorkers) all() []*worker.Worker {
 func (e *engine) start() {
 	e.workers.tick.Start(e.tick)
 	e.workers.bulk.Start(e.runJobs)
-	e.workers.refile.Start(e.keeper.RefileLost)
+	e.workers.reindex.Start(e.keeper.ReindexQueued)
 	e.workers.history.Start(e.historyWriter.run)
 	e.workers.events.Start(e.keeper.CopyEvents)
 	e.workers.bus.Start(e.outbox.Announce)

@@ -53,12 +53,12 @@ func TestAFilingThatCannotBeMadeIsTriedAgain(t *testing.T) {
 	e := m.opened()
 	e.store.Invalidate("key/" + id)
 	faulty.Inject(storetest.Fault{At: 1, Rest: true})
-	e.store.Refile.PutBack(id)
-	if err := e.keeper.RefileLost(t.Context()); err == nil {
+	e.store.Reindex.PutBack(id)
+	if err := e.keeper.ReindexQueued(t.Context()); err == nil {
 		t.Fatal("the filing succeeded")
 	}
 	faulty.Heal()
-	if len(e.store.Refile.Items()) != 1 {
+	if len(e.store.Reindex.Items()) != 1 {
 		t.Error("the key is forgotten")
 	}
 }

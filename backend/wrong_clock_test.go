@@ -30,13 +30,13 @@ func TestAKeyRotatesInTimeAfterAWrongClock(t *testing.T) {
 			m.tell() // stores the key once more, because its events are on their way
 			m.clock.Jump(-ahead)
 			m = after(m)
-			m.engineNow().workers.refile.Stop(clock.System().After)
+			m.engineNow().workers.reindex.Stop(clock.System().After)
 			for range 3 { // the first ones find that the clock has jumped
 				m.clock.Advance(time.Minute)
 				_, _ = m.engineNow().ticker.Tick(t.Context())
 			}
 			m.read("static-creds/acme")
-			if err := m.engineNow().keeper.RefileLost(t.Context()); err != nil {
+			if err := m.engineNow().keeper.ReindexQueued(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			m.clock.Advance(24 * time.Hour)

@@ -15,7 +15,7 @@ type failure struct {
 }
 
 // recordFailure counts the failure of a key, and returns for how long the key is to be put off.
-// A pause of 0 means that it stays where it is filed, and is tried again by the next tick. That
+// A pause of 0 means that it stays where it is indexed, and is tried again by the next tick. That
 // is so for the first failure, unless maxRow keys have failed in a row: putting one off then
 // shows whether storage still takes a write.
 //

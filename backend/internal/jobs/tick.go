@@ -59,7 +59,7 @@ func NewTicker(keeper *lifecycle.Keeper, logger hclog.Logger, ran func(Run)) *Ti
 }
 
 // Tick goes through the minutes that have begun, the oldest first, and calls Keeper.Apply for
-// each key that is filed there. Apply does what is due for the key. All else here is about
+// each key that is indexed there. Apply does what is due for the key. All else here is about
 // failures: a key that fails is tried again at the next tick, and then after pauses that
 // double, while the others go on. If storage itself fails, Tick stops, and leaves the rest in
 // the index for the next tick.
@@ -146,7 +146,7 @@ func (r *run) doPastMinutes(ctx context.Context) error {
 	return s.SweepMarkers(ctx)
 }
 
-// doMinute does what is due for the keys that are filed under a minute. It reports whether any
+// doMinute does what is due for the keys that are indexed under a minute. It reports whether any
 // of them were left there for the next run. early says that the minute has not begun.
 func (r *run) doMinute(ctx context.Context, minute int64, early bool) (left bool, err error) {
 	ids, err := r.ticker.store.DueIn(ctx, minute)
@@ -189,7 +189,7 @@ func (r *run) stopped() error {
 	return r.down
 }
 
-// doKey does what is due for one key. It reports whether the key has failed and stays filed
+// doKey does what is due for one key. It reports whether the key has failed and stays indexed
 // under this minute.
 func (r *run) doKey(ctx context.Context, minute int64, id string, early bool) (left bool) {
 	t := r.ticker

@@ -21,7 +21,7 @@ import (
 // The key itself says when it is due. If that is later than minute, or never, Apply only
 // removes the entry of minute from the index. If it is earlier, Store.Postpone has moved the
 // entry, and the key is handled now. So is one that was changed since the tick began: the change has
-// filed it under the minute after that, whatever was due.
+// indexed it under the minute after that, whatever was due.
 //
 // After an error the key is still in the index under minute. The caller tries again later, and
 // postpones a key that is damaged. A panic is returned as an error.
@@ -61,8 +61,8 @@ func (kp *Keeper) Apply(ctx context.Context, id string, minute int64, early bool
 // and retirements come first: they may make room for a rotation, or leave the key in need of one.
 // Unqueued events of the key are copied to the outbox before that.
 //
-// It commits the key even if nothing was due, so that it is filed anew, but not if onlyIfDue is
-// set: then the key is filed as it should be. It reports whether it has committed it.
+// It commits the key even if nothing was due, so that it is indexed anew, but not if onlyIfDue is
+// set: then the key is indexed as it should be. It reports whether it has committed it.
 func (kp *Keeper) advance(ctx context.Context, before *keyring.Key, onlyIfDue bool) (changed bool, err error) {
 	r, err := kp.RoleOf(ctx, before)
 	if err != nil {

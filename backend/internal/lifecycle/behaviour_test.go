@@ -494,7 +494,7 @@ func TestAJobRotatesEachKeyOnce(t *testing.T) {
 	}
 }
 
-// TestAPostponedKeyIsTakenUpAgain checks that a key that could not be read, and was filed
+// TestAPostponedKeyIsTakenUpAgain checks that a key that could not be read, and was indexed
 // for later, rotates again once it can be read.
 func TestAPostponedKeyIsTakenUpAgain(t *testing.T) {
 	t.Parallel()
@@ -540,7 +540,7 @@ func TestAPostponedKeyIsTakenUpAgain(t *testing.T) {
 	}
 }
 
-// TestRefileFindsLostKeys checks that keys which are missing in the due index are filed
+// TestRefileFindsLostKeys checks that keys which are missing in the due index are indexed
 // again, also those whose deletion was not finished.
 func TestRefileFindsLostKeys(t *testing.T) {
 	t.Parallel()
@@ -562,12 +562,12 @@ func TestRefileFindsLostKeys(t *testing.T) {
 	w.clock.Advance(30 * time.Hour)
 	w.mustTick()
 	for _, id := range []string{living, gone, "nobody"} {
-		if err := w.keeper.Refile(t.Context(), id); err != nil {
+		if err := w.keeper.Reindex(t.Context(), id); err != nil {
 			t.Fatal(err)
 		}
 	}
 	w.counting.Reset()
-	if err := w.keeper.Refile(t.Context(), living); err != nil || w.counting.Total().Writes() != 0 {
+	if err := w.keeper.Reindex(t.Context(), living); err != nil || w.counting.Total().Writes() != 0 {
 		t.Errorf("filed twice: %v, %v", w.counting.Ops(), err)
 	}
 	w.run(2*time.Hour, func() { w.checkServed(living) })
@@ -681,8 +681,8 @@ func TestDeletingWhatIsGoneSucceeds(t *testing.T) {
 	}
 }
 
-// TestRefileBringsBackWhatIsFiledTooLate checks that a key which was filed for next year
-// while the clock was wrong is filed again for when it is due.
+// TestRefileBringsBackWhatIsFiledTooLate checks that a key which was indexed for next year
+// while the clock was wrong is indexed again for when it is due.
 func TestRefileBringsBackWhatIsFiledTooLate(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -693,7 +693,7 @@ func TestRefileBringsBackWhatIsFiledTooLate(t *testing.T) {
 	}
 	w.crash()
 	for range 2 {
-		if err := w.keeper.Refile(t.Context(), id); err != nil || w.key(id).NextTick != right {
+		if err := w.keeper.Reindex(t.Context(), id); err != nil || w.key(id).NextTick != right {
 			t.Fatalf("the key is filed %d minutes late: %v", w.key(id).NextTick-right, err)
 		}
 		w.counting.Reset()

@@ -239,7 +239,7 @@ func scenarios() map[string]scenario {
 				w.crash()
 				w.clock.Advance(25 * time.Hour)
 				w.mustTick()
-				if !w.keeper.Store.Unfiled(w.key(id).NextTick) {
+				if !w.keeper.Store.LostFromDueIndex(w.key(id).NextTick) {
 					w.t.Fatal("the filing is not lost")
 				}
 				return id
@@ -248,7 +248,7 @@ func scenarios() map[string]scenario {
 				if err := w.tick(); err != nil {
 					return err
 				}
-				return w.keeper.Refile(w.t.Context(), id)
+				return w.keeper.Reindex(w.t.Context(), id)
 			},
 			unfiled: true,
 		},

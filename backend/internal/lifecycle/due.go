@@ -11,14 +11,14 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 )
 
-// RefileLost calls Refile for the keys that the store has reported since the last call. After
+// ReindexQueued calls Reindex for the keys that the store has reported since the last call. After
 // an error it ends, and keeps that key for the next call.
-func (kp *Keeper) RefileLost(ctx context.Context) error {
+func (kp *Keeper) ReindexQueued(ctx context.Context) error {
 	for {
 		select {
-		case id := <-kp.Store.Refile.Items():
-			if err := kp.Refile(ctx, id); err != nil {
-				kp.Store.Refile.PutBack(id)
+		case id := <-kp.Store.Reindex.Items():
+			if err := kp.Reindex(ctx, id); err != nil {
+				kp.Store.Reindex.PutBack(id)
 				return err
 			}
 		default:
@@ -27,9 +27,9 @@ func (kp *Keeper) RefileLost(ctx context.Context) error {
 	}
 }
 
-// Refile files a key in the due index again if its entry there is lost, or is for much later
+// Reindex puts a key into the due index again if its entry there is lost, or is for much later
 // than something is due. Otherwise it changes nothing.
-func (kp *Keeper) Refile(ctx context.Context, id string) error {
+func (kp *Keeper) Reindex(ctx context.Context, id string) error {
 	defer kp.Store.LockKey(id)()
 	k, err := kp.Store.Key(ctx, id)
 	if err != nil || k == nil {
@@ -42,7 +42,7 @@ func (kp *Keeper) Refile(ctx context.Context, id string) error {
 		}
 	}
 	now := kp.Store.NoteTime()
-	if !kp.Store.Unfiled(k.NextTick) && !kp.Store.Misfiled(k.NextTick, kp.due(ctx, k, r, now)) {
+	if !kp.Store.LostFromDueIndex(k.NextTick) && !kp.Store.IndexedTooLate(k.NextTick, kp.due(ctx, k, r, now)) {
 		return nil
 	}
 	return kp.commit(ctx, k, k.Clone(), r, now)
@@ -61,7 +61,7 @@ func (kp *Keeper) Reschedule(ctx context.Context, id string) error {
 		due := kp.due(ctx, next, r, now)
 		// A key that is late is stored in any case: Role.Turn judges its window by when that was.
 		late := r.Rotates(k, now) && clock.Reached(r.Schedule().Next(k.LastRotation, k.ID), now)
-		if k.RotateAt.IsZero() && !late && kp.Store.FiledAt(k.NextTick, due) {
+		if k.RotateAt.IsZero() && !late && kp.Store.IndexedAt(k.NextTick, due) {
 			return k, nil
 		}
 		return next, nil

@@ -222,7 +222,7 @@ func (w *world) mustTick() {
 	}
 }
 
-// run lets d pass, with a tick now and in every minute for which something is filed.
+// run lets d pass, with a tick now and in every minute for which something is indexed.
 func (w *world) run(d time.Duration, each func()) {
 	w.t.Helper()
 	end := w.clock.Now().Add(d)
@@ -322,7 +322,7 @@ func (w *world) check() {
 	}
 }
 
-// checkFiled checks that a key has its entry in the due index.
+// checkIndexed checks that a key has its entry in the due index.
 func (w *world) checkFiled(k *keyring.Key) error {
 	if k.NextTick == 0 {
 		return nil

@@ -68,7 +68,7 @@ func (s *Store) CommitKey(ctx context.Context, prev, next *keyring.Key, due time
 			return err
 		}
 	}
-	minute, err := s.due.file(ctx, next.ID, due, filed, s.clock.Now())
+	minute, err := s.due.insert(ctx, next.ID, due, filed, s.clock.Now())
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (s *Store) CommitKey(ctx context.Context, prev, next *keyring.Key, due time
 	}
 	write.stored(next, prev == nil || !prev.SameToVerifiers(next))
 	if filed != 0 && filed != minute {
-		s.due.unfile(ctx, filed, next.ID)
+		s.due.remove(ctx, filed, next.ID)
 	}
 	if before && !after {
 		// If this fails, the entry stays although the rollover is over; see Rollovers.

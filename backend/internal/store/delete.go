@@ -61,7 +61,7 @@ func (s *Store) FinishDelete(ctx context.Context, tomb *keyring.Key) error {
 		return err
 	}
 	if tomb.NextTick != 0 {
-		s.due.unfile(ctx, tomb.NextTick, tomb.ID)
+		s.due.remove(ctx, tomb.NextTick, tomb.ID)
 	}
 	return nil
 }

@@ -18,8 +18,8 @@ const minuteLimit = 5000
 
 // dueIndex finds the keys that are due without looking at any other.
 //
-// A key is filed at due/<minute>/<id>. The marker dueh/<hour> has a bit for each minute of
-// that hour that may hold something. No key is filed under a minute that has begun, or one
+// A key is indexed at due/<minute>/<id>. The marker dueh/<hour> has a bit for each minute of
+// that hour that may hold something. No key is indexed under a minute that has begun, or one
 // that has been closed. No entry is missed: one that was being written while its minute was
 // closed marks the minute again, and the mark of a minute is removed from memory before the
 // minute is listed. The marker in storage stays until its whole hour is worked off, so that
@@ -35,7 +35,7 @@ type dueIndex struct {
 	closed, latest int64
 	// counts has the number of entries of each minute for which it is known.
 	counts map[int64]int
-	// setBack is called when the clock was set back so far that keys may be filed too late.
+	// setBack is called when the clock was set back so far that keys may be indexed too late.
 	setBack func()
 }
 
@@ -62,10 +62,10 @@ func openDueIndex(ctx context.Context, storage logical.Storage, setBack func()) 
 	return &dueIndex{storage: storage, hours: hours, counts: map[int64]int{}, setBack: setBack}, nil
 }
 
-// file files id under the minute of due, or under the first later one that takes entries,
-// and returns that minute. It returns 0 if due is zero. filed is the minute under which the
-// key is filed now, or 0. If it can stay there, nothing is written.
-func (d *dueIndex) file(ctx context.Context, id string, due time.Time, filed int64, now time.Time) (int64, error) {
+// insert puts id under the minute of due, or under the first later one that takes entries,
+// and returns that minute. It returns 0 if due is zero. indexed is the minute under which the
+// key is indexed now, or 0. If it can stay there, nothing is written.
+func (d *dueIndex) insert(ctx context.Context, id string, due time.Time, filed int64, now time.Time) (int64, error) {
 	if due.IsZero() {
 		return 0, nil
 	}
@@ -105,7 +105,7 @@ const farAhead = 120
 
 // follow notes the present minute. If the clock was set back by more than farAhead, it was wrong
 // before. Then follow sets closed back to the present minute, because otherwise nothing could be
-// filed until the clock gets there. What was filed in between stays marked, and is found in its
+// indexed until the clock gets there. What was indexed in between stays marked, and is found in its
 // minute. For keys that may be due earlier, follow calls setBack.
 func (d *dueIndex) follow(now time.Time) {
 	present := now.Unix() / 60
@@ -118,9 +118,9 @@ func (d *dueIndex) follow(now time.Time) {
 	d.latest = max(d.latest, present)
 }
 
-// mayStay reports whether a key can stay under the minute filed: it is still open, it is
+// mayStay reports whether a key can stay under the minute indexed: it is still open, it is
 // not before due, and no minute from first up to it has room. first is where the key would
-// be filed now. If keys could not stay in such a case, one that changes all the time would
+// be indexed now. If keys could not stay in such a case, one that changes all the time would
 // move to ever later minutes.
 func (d *dueIndex) mayStay(filed, due, first int64) bool {
 	d.mu.Lock()
@@ -162,7 +162,7 @@ func (d *dueIndex) reserve(ctx context.Context, start int64) (int64, error) {
 }
 
 // count makes counts[minute] known. It lists the minute once if an earlier process may have
-// filed something there.
+// indexed something there.
 func (d *dueIndex) count(ctx context.Context, minute int64) error {
 	d.mu.Lock()
 	_, known := d.counts[minute]
@@ -193,9 +193,9 @@ func (d *dueIndex) count(ctx context.Context, minute int64) error {
 	return nil
 }
 
-// unfile removes an entry that the commit made stale. If that fails, the entry is removed
+// remove removes an entry that the commit made stale. If that fails, the entry is removed
 // when its minute comes, or by the next tick if the minute is over or being worked off.
-func (d *dueIndex) unfile(ctx context.Context, minute int64, id string) {
+func (d *dueIndex) remove(ctx context.Context, minute int64, id string) {
 	if err := d.storage.Delete(ctx, dueMinutePrefix(minute)+id); err != nil {
 		_ = d.setMinute(ctx, minute) // an error does no harm: the minute is marked in memory, and mostly in storage
 		return
@@ -207,7 +207,7 @@ func (d *dueIndex) unfile(ctx context.Context, minute int64, id string) {
 	}
 }
 
-// DropDue removes the entry of id under minute. Its key is filed under another minute, or
+// DropDue removes the entry of id under minute. Its key is indexed under another minute, or
 // does not exist.
 func (s *Store) DropDue(ctx context.Context, minute int64, id string) error {
 	return s.remove(ctx, dueMinutePrefix(minute)+id)
@@ -216,16 +216,16 @@ func (s *Store) DropDue(ctx context.Context, minute int64, id string) error {
 // Postpone moves the entry of id from minute to that of due, and returns the new minute. It
 // is for keys that cannot be read or written: the key itself does not change.
 func (s *Store) Postpone(ctx context.Context, id string, minute int64, due time.Time) (int64, error) {
-	filed, err := s.due.file(ctx, id, due, 0, s.clock.Now())
+	filed, err := s.due.insert(ctx, id, due, 0, s.clock.Now())
 	if err != nil {
 		return 0, err
 	}
 	return filed, s.DropDue(ctx, minute, id)
 }
 
-// Unfiled reports whether a key that is filed under minute has lost its entry in the due
+// LostFromDueIndex reports whether a key that is indexed under minute has lost its entry in the due
 // index: the minute is long over and has been worked off.
-func (s *Store) Unfiled(minute int64) bool {
+func (s *Store) LostFromDueIndex(minute int64) bool {
 	const grace = 5
 	if minute == 0 || minute+grace >= s.clock.Now().Unix()/60 {
 		return false
@@ -246,21 +246,21 @@ func (s *Store) Unfiled(minute int64) bool {
 	return h.loaded && (h.todo|h.listed)&bitOf(minute) == 0
 }
 
-// Misfiled reports whether minute is so much later than due that the key must
-// have been filed when the clock was ahead.
-func (s *Store) Misfiled(minute int64, due time.Time) bool {
+// IndexedTooLate reports whether minute is so much later than due that the key must
+// have been indexed when the clock was ahead.
+func (s *Store) IndexedTooLate(minute int64, due time.Time) bool {
 	return !due.IsZero() && minute > max(minuteOf(due), s.NextMinute())+farAhead
 }
 
-// mayBeMisfiled reports whether minute is so far ahead that the key has to be checked with
-// Misfiled, for which its role is needed.
-func (s *Store) mayBeMisfiled(minute int64) bool {
+// mayBeIndexedTooLate reports whether minute is so far ahead that the key has to be checked with
+// IndexedTooLate, for which its role is needed.
+func (s *Store) mayBeIndexedTooLate(minute int64) bool {
 	return minute > s.NextMinute()+24*60
 }
 
-// FiledAt reports whether minute is right for a key that is due at due: the minute of that
+// IndexedAt reports whether minute is right for a key that is due at due: the minute of that
 // time, still open, or 0 if nothing is due.
-func (s *Store) FiledAt(minute int64, due time.Time) bool {
+func (s *Store) IndexedAt(minute int64, due time.Time) bool {
 	if due.IsZero() || minute == 0 {
 		return due.IsZero() && minute == 0
 	}

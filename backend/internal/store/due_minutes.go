@@ -42,10 +42,10 @@ func (s *Store) DueMinutes(ctx context.Context) ([]int64, error) {
 }
 
 // NextMinute returns the minute that begins next. It is the earliest one under which a
-// key can be filed.
+// key can be indexed.
 func (s *Store) NextMinute() int64 { return s.clock.Now().Unix()/60 + 1 }
 
-// DueIn returns the ids that are filed in a minute.
+// DueIn returns the ids that are indexed in a minute.
 func (s *Store) DueIn(ctx context.Context, minute int64) ([]string, error) {
 	d := s.due
 	d.mu.Lock()
@@ -57,7 +57,7 @@ func (s *Store) DueIn(ctx context.Context, minute int64) ([]string, error) {
 	h.mu.Lock()
 	marked := !h.loaded || (h.todo|h.listed)&bitOf(minute) != 0
 	if marked && h.loaded {
-		// An entry that is filed from now on may be missing in the list. Its mark is set in
+		// An entry that is indexed from now on may be missing in the list. Its mark is set in
 		// todo, so that MinuteDone does not remove it.
 		h.listed |= bitOf(minute)
 		h.todo &^= bitOf(minute)

@@ -419,12 +419,12 @@ func TestSweepDoesNotCloseTheMinute(t *testing.T) {
 }
 
 // TestLostFiling checks when a key counts as missing in the due index: its minute was
-// handled, and it was not filed again.
+// handled, and it was not indexed again.
 func TestLostFiling(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	k := w.create("a", minutes(10))
-	lost := func() bool { return w.store.Unfiled(k.NextTick) }
+	lost := func() bool { return w.store.LostFromDueIndex(k.NextTick) }
 	w.clock.Advance(9 * time.Minute)
 	if lost() {
 		t.Error("lost before its minute")
@@ -447,7 +447,7 @@ func TestLostFiling(t *testing.T) {
 	if !lost() {
 		t.Error("not lost, though its minute is done and the key not filed anew")
 	}
-	if w.store.Unfiled(0) || w.store.Unfiled(minuteOf(w.clock.Now())+5) {
+	if w.store.LostFromDueIndex(0) || w.store.LostFromDueIndex(minuteOf(w.clock.Now())+5) {
 		t.Error("what is not filed, or later, is lost")
 	}
 	w.clock.Advance(3 * time.Hour)
@@ -460,10 +460,10 @@ func TestLostFiling(t *testing.T) {
 func TestFiledAt(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	if !w.store.FiledAt(0, time.Time{}) || w.store.FiledAt(5, time.Time{}) || w.store.FiledAt(0, minutes(5)) {
+	if !w.store.IndexedAt(0, time.Time{}) || w.store.IndexedAt(5, time.Time{}) || w.store.IndexedAt(0, minutes(5)) {
 		t.Error("nothing due and not filed belong together, and only they")
 	}
-	if !w.store.FiledAt(minuteOf(minutes(5)), minutes(5)) || w.store.FiledAt(minuteOf(minutes(6)), minutes(5)) {
+	if !w.store.IndexedAt(minuteOf(minutes(5)), minutes(5)) || w.store.IndexedAt(minuteOf(minutes(6)), minutes(5)) {
 		t.Error("the minute must be that of the due time")
 	}
 }
@@ -520,7 +520,7 @@ func TestEveryFailureOfFiling(t *testing.T) {
 }
 
 // TestFilingFollowsTheClockBack lets the clock jump forward, and back again after a tick.
-// Keys must then be filed for when they are due, and those that were filed before are
+// Keys must then be indexed for when they are due, and those that were indexed before are
 // found.
 func TestFilingFollowsTheClockBack(t *testing.T) {
 	t.Parallel()
@@ -549,29 +549,29 @@ func TestFilingFollowsTheClockBack(t *testing.T) {
 }
 
 // TestAKeyFiledForLongAfterItIsDueIsReported checks that loading a key notices that it was
-// filed for much later than it is due.
+// indexed for much later than it is due.
 func TestAKeyFiledForLongAfterItIsDueIsReported(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.create("far", minutes(365*24*60))
 	w.create("near", minutes(60))
 	w.open(func(o *store.Options) {
-		o.Refile = worker.NewQueue[string](worker.New("refile", hclog.NewNullLogger()), 9)
+		o.Reindex = worker.NewQueue[string](worker.New("refile", hclog.NewNullLogger()), 9)
 	})
 	far := w.key("far")
 	w.key("near")
-	if n := len(w.store.Refile.Items()); n != 1 {
+	if n := len(w.store.Reindex.Items()); n != 1 {
 		t.Fatalf("%d keys are to be filed again, want 1", n)
 	}
-	if id := <-w.store.Refile.Items(); id != "far" {
+	if id := <-w.store.Reindex.Items(); id != "far" {
 		t.Errorf("%q is to be filed again", id)
 	}
-	if !w.store.Misfiled(far.NextTick, minutes(24*60)) || w.store.Misfiled(far.NextTick, minutes(365*24*60)) || w.store.Misfiled(far.NextTick, time.Time{}) {
+	if !w.store.IndexedTooLate(far.NextTick, minutes(24*60)) || w.store.IndexedTooLate(far.NextTick, minutes(365*24*60)) || w.store.IndexedTooLate(far.NextTick, time.Time{}) {
 		t.Error("the key is misfiled if it is due tomorrow, and only then")
 	}
 }
 
-// TestACachedKeyIsCheckedForItsPlaceInTheIndex checks that a key which is filed for much later
+// TestACachedKeyIsCheckedForItsPlaceInTheIndex checks that a key which is indexed for much later
 // than it is due is reported when it is next used, however it came into the cache. Going through
 // all keys reports none.
 func TestACachedKeyIsCheckedForItsPlaceInTheIndex(t *testing.T) {
@@ -608,22 +608,22 @@ func TestACachedKeyIsCheckedForItsPlaceInTheIndex(t *testing.T) {
 				w := newWorld(t)
 				w.create("near", minutes(60))
 				w.clock.Jump(year)
-				w.create("far", minutes(60)) // is due, and so filed under the next minute
+				w.create("far", minutes(60)) // is due, and so indexed under the next minute
 				w.clock.Jump(-year)
 				w.tick()
 				cached(w)
 				const room = 1
-				w.store.Refile = worker.NewQueue[string](worker.New("refile", hclog.NewNullLogger()), room)
+				w.store.Reindex = worker.NewQueue[string](worker.New("refile", hclog.NewNullLogger()), room)
 				reported := func() (ids []string) {
-					for len(w.store.Refile.Items()) > 0 {
-						ids = append(ids, <-w.store.Refile.Items())
+					for len(w.store.Reindex.Items()) > 0 {
+						ids = append(ids, <-w.store.Reindex.Items())
 					}
 					return ids
 				}
 				if ids := reported(); len(ids) > 0 {
 					t.Errorf("before it is used, %q are reported", ids)
 				}
-				w.store.Refile.PutBack("another")
+				w.store.Reindex.PutBack("another")
 				use(w, "far") // the queue is full
 				reported()
 				w.counting.Reset()

@@ -16,7 +16,7 @@ import (
 func (s *Store) Key(ctx context.Context, id string) (*keyring.Key, error) {
 	if k, mustCheck, ok := s.keys.lookup(id, true); ok {
 		if mustCheck {
-			s.checkFiled(k, s.Refile.PutBack)
+			s.checkIndexed(k, s.Reindex.PutBack)
 		}
 		return k, nil
 	}
@@ -26,13 +26,13 @@ func (s *Store) Key(ctx context.Context, id string) (*keyring.Key, error) {
 		return nil, err
 	}
 	fill(k)
-	s.checkFiled(k, s.Refile.Add)
+	s.checkIndexed(k, s.Reindex.Add)
 	return k, nil
 }
 
 // KeyInPassing is Key for callers that go through all keys. It adds a key to the cache only
 // if there is room, so that the keys in use stay there. It does not check whether the key
-// is filed too late in the due index: the next call of Key or CachedKey does.
+// is indexed too late: the next call of Key or CachedKey does.
 func (s *Store) KeyInPassing(ctx context.Context, id string) (*keyring.Key, error) {
 	if k, ok := s.keys.glance(id); ok {
 		return k, nil
@@ -46,18 +46,18 @@ func (s *Store) KeyInPassing(ctx context.Context, id string) (*keyring.Key, erro
 		return nil, err
 	}
 	fill(k)
-	if s.Unfiled(k.NextTick) {
-		s.Refile.Add(id)
+	if s.LostFromDueIndex(k.NextTick) {
+		s.Reindex.Add(id)
 	}
 	return k, nil
 }
 
-// checkFiled queues a key in Refile if its entry in the due index is gone, or is for a day far
+// checkIndexed queues a key in Reindex if its entry in the due index is gone, or is for a day far
 // ahead. If the queue is full, the next use of the cached key tries that again. queue is Add or
-// PutBack of Refile. PutBack is for cached keys: very many may need a check at the same time,
+// PutBack of Reindex. PutBack is for cached keys: very many may need a check at the same time,
 // and none of them is to wake a worker that waits because storage fails.
-func (s *Store) checkFiled(k *keyring.Key, queue func(id string) bool) {
-	if s.Refile == nil || !s.Unfiled(k.NextTick) && !s.mayBeMisfiled(k.NextTick) {
+func (s *Store) checkIndexed(k *keyring.Key, queue func(id string) bool) {
+	if s.Reindex == nil || !s.LostFromDueIndex(k.NextTick) && !s.mayBeIndexedTooLate(k.NextTick) {
 		return
 	}
 	if !queue(k.ID) {
@@ -161,7 +161,7 @@ func (s *Store) KeyByImport(ctx context.Context, d token.Digest, ask func() erro
 func (s *Store) CachedKey(id string) *keyring.Key {
 	k, mustCheck, _ := s.keys.lookup(id, false)
 	if mustCheck {
-		s.checkFiled(k, s.Refile.PutBack)
+		s.checkIndexed(k, s.Reindex.PutBack)
 	}
 	return k
 }

@@ -25,9 +25,9 @@ var ErrDamaged = errors.New("the stored entry is not readable")
 
 // Options are the optional settings of a Store.
 type Options struct {
-	// Refile, unless it is nil, receives the ids of loaded keys whose place in the due
-	// index has to be checked; see Store.Refile.
-	Refile *worker.Queue[string]
+	// Reindex, unless it is nil, receives the ids of loaded keys whose place in the due
+	// index has to be checked; see Store.Reindex.
+	Reindex *worker.Queue[string]
 	// Former, unless it is nil, is the store of this mount that the new one replaces. The
 	// new store takes over its locks, its caches, which are emptied, and its feed, which
 	// begins a new epoch.
@@ -37,9 +37,9 @@ type Options struct {
 // Store reads and writes the entries of one mount. It is safe for concurrent
 // use; transitions of one key must hold its lock.
 type Store struct {
-	// Refile receives the ids of loaded keys whose entry in the due index is gone, or is
+	// Reindex receives the ids of loaded keys whose entry in the due index is gone, or is
 	// for a day so far ahead that it has to be compared with what is due. Nil drops them.
-	Refile *worker.Queue[string]
+	Reindex *worker.Queue[string]
 
 	// Wall says whether the wall clock can be trusted. Ticks check it.
 	Wall *clock.Wall
@@ -96,7 +96,7 @@ func Open(ctx context.Context, storage logical.Storage, c clock.Clock, rand io.R
 		return nil, err
 	}
 	s := &Store{
-		Refile: o.Refile, Wall: clock.NewWall(c), shared: common, entries: all, clock: c, due: due,
+		Reindex: o.Reindex, Wall: clock.NewWall(c), shared: common, entries: all, clock: c, due: due,
 		mount: mount, box: b, indexKey: mount.IndexKey, marks: newMarks(&mount, isNew, c.Elapsed()),
 	}
 	if o.Former != nil {

@@ -23,8 +23,8 @@ func (s *Store) Summary(ctx context.Context, id string) (*keyring.Key, error) {
 	if k == nil {
 		return nil, err
 	}
-	if s.Unfiled(k.NextTick) {
-		s.Refile.Add(id)
+	if s.LostFromDueIndex(k.NextTick) {
+		s.Reindex.Add(id)
 	}
 	if k = k.Summary(); s.summaries.hasRoom(id) { // else each list would evict what the next one begins with
 		fill(k)
