@@ -109,13 +109,13 @@ func (w *cutWorld) rules(sc cut) {
 	w.judge(sc)
 	there := false
 	for _, k := range w.keys() {
-		if k.NextTick != 0 {
+		if k.DueMinute != 0 {
 			bits := uint64(0)
-			if path := fmt.Sprintf("dueh/%06d", k.NextTick/60); len(w.memory.Paths("dueh/")) > 0 && slices.Contains(w.memory.Paths("dueh/"), path) {
+			if path := fmt.Sprintf("dueh/%06d", k.DueMinute/60); len(w.memory.Paths("dueh/")) > 0 && slices.Contains(w.memory.Paths("dueh/"), path) {
 				w.entry(path, &bits)
 			}
-			if !slices.Contains(w.memory.Paths(fmt.Sprintf("due/%08d/", k.NextTick)), fmt.Sprintf("due/%08d/%s", k.NextTick, k.ID)) || bits&(1<<(k.NextTick%60)) == 0 {
-				t.Errorf("%s is not filed in its minute, %d", k.Label(), k.NextTick)
+			if !slices.Contains(w.memory.Paths(fmt.Sprintf("due/%08d/", k.DueMinute)), fmt.Sprintf("due/%08d/%s", k.DueMinute, k.ID)) || bits&(1<<(k.DueMinute%60)) == 0 {
+				t.Errorf("%s is not filed in its minute, %d", k.Label(), k.DueMinute)
 			}
 		}
 		if !k.Deleted.IsZero() {

@@ -171,7 +171,7 @@ func TestARescheduleThatIsStartedAgainBeginsAnew(t *testing.T) {
 	f.faulty.Before(nil)
 	for i := range 40 {
 		want := epoch.Add(2*time.Hour).Unix() / 60
-		if got := f.key(i).NextTick; got != want {
+		if got := f.key(i).DueMinute; got != want {
 			t.Errorf("key %d is filed at minute %d, want %d", i, got, want)
 		}
 	}

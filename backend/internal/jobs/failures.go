@@ -73,5 +73,5 @@ func (r *run) wasPutOff(ctx context.Context, id string, minute int64) bool {
 		return false
 	}
 	k, err := r.ticker.store.Key(ctx, id)
-	return err == nil && k != nil && k.NextTick != minute
+	return err == nil && k != nil && k.DueMinute != minute
 }

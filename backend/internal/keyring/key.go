@@ -74,9 +74,9 @@ type Key struct {
 	Unclaimed bool `json:"unclaimed,omitempty"`
 	// Blocked is why a rotation or promotion that is due has to wait, empty if none has.
 	Blocked string `json:"blocked,omitempty"`
-	// NextTick is the minute since 1970 under which the key is listed in the due index, 0 if
+	// DueMinute is the minute since 1970 under which the key is listed in the due index, 0 if
 	// nothing is due.
-	NextTick int64 `json:"next_tick,omitempty"`
+	DueMinute int64 `json:"next_tick,omitempty"`
 	// Recorded is the time of the latest transition. Now returns no earlier time, even if the
 	// wall clock was set back.
 	Recorded time.Time `json:"recorded,omitzero"`

@@ -142,7 +142,7 @@ func (k *Key) EndAll(c Cause, cleanup Cleanup) *Key {
 	n, c, _ := k.beginTransition(c)
 	n.Record(c, EventKeyDeleted, 0, "")
 	tomb := &Key{Schema: Schema, ID: n.ID, Name: n.Name, Role: n.Role, CreatedTime: n.CreatedTime, Recorded: n.Recorded,
-		NextTick: n.NextTick, Deleted: c.Now, CustomMetadata: n.CustomMetadata, Cleanup: &cleanup, History: n.History[len(n.History)-1:],
+		DueMinute: n.DueMinute, Deleted: c.Now, CustomMetadata: n.CustomMetadata, Cleanup: &cleanup, History: n.History[len(n.History)-1:],
 		EventSeq: n.EventSeq, Unqueued: n.Unqueued, UnqueuedDropped: n.UnqueuedDropped, Jobs: n.Jobs, Extra: n.Extra}
 	for _, v := range n.Versions {
 		if v.EndsCompromised && !v.State.Ended() {

@@ -23,7 +23,7 @@ const ReasonRestored = "a snapshot was restored"
 // Exported returns what CatchUp needs of k. It has no token, encrypted or not.
 func (k *Key) Exported() *Key {
 	e := k.Clone()
-	e.Requests, e.Attempts, e.Jobs, e.Unqueued, e.Confirmations, e.Cleanup, e.History, e.NextTick = nil, nil, nil, nil, nil, nil, nil, 0
+	e.Requests, e.Attempts, e.Jobs, e.Unqueued, e.Confirmations, e.Cleanup, e.History, e.DueMinute = nil, nil, nil, nil, nil, nil, nil, 0
 	for i := range e.Versions {
 		e.Versions[i].Sealed, e.Versions[i].Handover = nil, nil
 	}

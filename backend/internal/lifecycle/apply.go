@@ -34,9 +34,9 @@ func (kp *Keeper) Apply(ctx context.Context, id string, minute int64, early bool
 	}
 	now := kp.Store.NoteTime() // the clock may jump while a tick runs
 	switch {
-	case early && (k == nil || k.NextTick != minute):
+	case early && (k == nil || k.DueMinute != minute):
 		return false, nil
-	case k == nil || k.NextTick == 0 || k.NextTick > max(minute, kp.Store.NextMinute()):
+	case k == nil || k.DueMinute == 0 || k.DueMinute > max(minute, kp.Store.NextMinute()):
 		return false, kp.Store.DropDue(ctx, minute, id)
 	case !k.Deleted.IsZero():
 		kp.Uses.Forget(id)
@@ -48,9 +48,9 @@ func (kp *Keeper) Apply(ctx context.Context, id string, minute int64, early bool
 			err = kp.finishDelete(ctx, tomb)
 		}
 	default:
-		changed, err = kp.advance(ctx, k, early || k.NextTick > minute)
+		changed, err = kp.advance(ctx, k, early || k.DueMinute > minute)
 	}
-	if err == nil && k.NextTick != minute { // else the commit has moved the entry, or it is to stay
+	if err == nil && k.DueMinute != minute { // else the commit has moved the entry, or it is to stay
 		err = kp.Store.DropDue(ctx, minute, id)
 	}
 	return changed, err

@@ -687,14 +687,14 @@ func TestRefileBringsBackWhatIsFiledTooLate(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	id := w.create(lifecycle.Spec{Name: "a", Role: "r"}).Key.ID
-	right := w.key(id).NextTick
+	right := w.key(id).DueMinute
 	if err := w.keeper.Store.CommitKey(t.Context(), w.key(id), w.key(id).Clone(), start.Add(365*24*time.Hour)); err != nil {
 		t.Fatal(err)
 	}
 	w.crash()
 	for range 2 {
-		if err := w.keeper.Reindex(t.Context(), id); err != nil || w.key(id).NextTick != right {
-			t.Fatalf("the key is filed %d minutes late: %v", w.key(id).NextTick-right, err)
+		if err := w.keeper.Reindex(t.Context(), id); err != nil || w.key(id).DueMinute != right {
+			t.Fatalf("the key is filed %d minutes late: %v", w.key(id).DueMinute-right, err)
 		}
 		w.counting.Reset()
 	}

@@ -239,7 +239,7 @@ func scenarios() map[string]scenario {
 				w.crash()
 				w.clock.Advance(25 * time.Hour)
 				w.mustTick()
-				if !w.keeper.Store.LostFromDueIndex(w.key(id).NextTick) {
+				if !w.keeper.Store.LostFromDueIndex(w.key(id).DueMinute) {
 					w.t.Fatal("the filing is not lost")
 				}
 				return id
@@ -262,7 +262,7 @@ func state(k *keyring.Key) string {
 		return "none"
 	}
 	c := k.Clone()
-	c.NextTick = 0
+	c.DueMinute = 0
 	text, err := json.Marshal(c)
 	if err != nil {
 		return err.Error()
@@ -415,7 +415,7 @@ func recovered(w *world, sc scenario, id string, lost bool, allowed []string) {
 		if k.Deleted.IsZero() && !k.Leased() && !k.Dormant() && w.clock.Now().Sub(k.LastRotation) > 24*time.Hour+2*time.Minute {
 			t.Errorf("%s was last rotated at %s, and it is %s", k.Label(), k.LastRotation, w.clock.Now())
 		}
-		if !k.Deleted.IsZero() && (k.Cleanup != nil || k.NextTick != 0) {
+		if !k.Deleted.IsZero() && (k.Cleanup != nil || k.DueMinute != 0) {
 			t.Errorf("the deletion of %s was never finished", id)
 		}
 		if k.Leased() {

@@ -42,7 +42,7 @@ func (kp *Keeper) Reindex(ctx context.Context, id string) error {
 		}
 	}
 	now := kp.Store.NoteTime()
-	if !kp.Store.LostFromDueIndex(k.NextTick) && !kp.Store.IndexedTooLate(k.NextTick, kp.due(ctx, k, r, now)) {
+	if !kp.Store.LostFromDueIndex(k.DueMinute) && !kp.Store.IndexedTooLate(k.DueMinute, kp.due(ctx, k, r, now)) {
 		return nil
 	}
 	return kp.commit(ctx, k, k.Clone(), r, now)
@@ -61,7 +61,7 @@ func (kp *Keeper) Reschedule(ctx context.Context, id string) error {
 		due := kp.due(ctx, next, r, now)
 		// A key that is late is stored in any case: Role.Turn judges its window by when that was.
 		late := r.Rotates(k, now) && clock.Reached(r.Schedule().Next(k.LastRotation, k.ID), now)
-		if k.RotateAt.IsZero() && !late && kp.Store.IndexedAt(k.NextTick, due) {
+		if k.RotateAt.IsZero() && !late && kp.Store.IndexedAt(k.DueMinute, due) {
 			return k, nil
 		}
 		return next, nil

@@ -324,13 +324,13 @@ func (w *world) check() {
 
 // checkIndexed checks that a key has its entry in the due index.
 func (w *world) checkFiled(k *keyring.Key) error {
-	if k.NextTick == 0 {
+	if k.DueMinute == 0 {
 		return nil
 	}
-	if !w.has(fmt.Sprintf("due/%08d/%s", k.NextTick, k.ID)) {
-		return fmt.Errorf("%s (%s) is not filed in its minute, %d", k.Label(), k.ID, k.NextTick)
+	if !w.has(fmt.Sprintf("due/%08d/%s", k.DueMinute, k.ID)) {
+		return fmt.Errorf("%s (%s) is not filed in its minute, %d", k.Label(), k.ID, k.DueMinute)
 	}
-	entry, err := w.memory.Get(w.t.Context(), fmt.Sprintf("dueh/%06d", k.NextTick/60))
+	entry, err := w.memory.Get(w.t.Context(), fmt.Sprintf("dueh/%06d", k.DueMinute/60))
 	if err != nil {
 		return err
 	}
@@ -340,7 +340,7 @@ func (w *world) checkFiled(k *keyring.Key) error {
 			return err
 		}
 	}
-	if bits&(1<<uint(k.NextTick%60)) == 0 {
+	if bits&(1<<uint(k.DueMinute%60)) == 0 {
 		return fmt.Errorf("the minute of %s (%s) is not marked", k.Label(), k.ID)
 	}
 	return nil

@@ -141,7 +141,7 @@ func (r *Role) scheduledTurn(k *keyring.Key, now time.Time) (next *keyring.Key, 
 	}
 	// A key keeps the window that it was due in if its minute was full or the tick came late: what
 	// counts is how late it is after its filing. One that was late before that is late still.
-	if late := now.Sub(time.Unix(k.NextTick*60, 0)) - tickGrace; k.NextTick*60 >= planned.Unix() {
+	if late := now.Sub(time.Unix(k.DueMinute*60, 0)) - tickGrace; k.DueMinute*60 >= planned.Unix() {
 		at = clock.Later(planned, k.Recorded).Add(max(0, late))
 	}
 	if due, _ := spec.Due(k.LastRotation, at, k.ID); !due {

@@ -145,7 +145,7 @@ func upcoming(k *keyring.Key, r *role.Role, now time.Time) time.Time {
 // has not drained. That is judged only when the tick is due to look at k again, or a sweep does so
 // up to a minute early. So other changes of k do not wait until its use is read.
 func isToJudge(k *keyring.Key, v *keyring.Version, r *role.Role, now time.Time) bool {
-	heldOpen := v.StateAt(now) == keyring.StateRetiring && !now.Before(v.OverlapEnds) && k.NextTick <= now.Unix()/60+1
+	heldOpen := v.StateAt(now) == keyring.StateRetiring && !now.Before(v.OverlapEnds) && k.DueMinute <= now.Unix()/60+1
 	return heldOpen || passed(v, r.Reminders, now) > v.Reminded || passed(v, looks, now) > v.JudgedAtPercent
 }
 

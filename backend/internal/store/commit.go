@@ -58,7 +58,7 @@ func (s *Store) CommitKey(ctx context.Context, prev, next *keyring.Key, due time
 	defer cancel()
 	filed := int64(0)
 	if prev != nil {
-		filed = prev.NextTick
+		filed = prev.DueMinute
 	} else if err := s.putIndex(ctx, next); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (s *Store) CommitKey(ctx context.Context, prev, next *keyring.Key, due time
 	if err != nil {
 		return err
 	}
-	next.NextTick = minute
+	next.DueMinute = minute
 	before, after := prev != nil && prev.RollingOver(), next.RollingOver()
 	if after && !before {
 		if err := s.put(ctx, rolloverPrefix+next.ID, struct{}{}); err != nil {

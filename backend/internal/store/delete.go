@@ -60,8 +60,8 @@ func (s *Store) FinishDelete(ctx context.Context, tomb *keyring.Key) error {
 	if err != nil {
 		return err
 	}
-	if tomb.NextTick != 0 {
-		s.due.remove(ctx, tomb.NextTick, tomb.ID)
+	if tomb.DueMinute != 0 {
+		s.due.remove(ctx, tomb.DueMinute, tomb.ID)
 	}
 	return nil
 }

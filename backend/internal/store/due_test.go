@@ -32,8 +32,8 @@ func TestFilingNeverChoosesThePresentMinuteOrAClosedOne(t *testing.T) {
 		"just after it": {minutes(2).Add(time.Millisecond), minuteOf(minutes(3))},
 		"never":         {time.Time{}, 0},
 	} {
-		if k := w.create(strings.ReplaceAll(name, " ", "-"), c.due); k.NextTick != c.want {
-			t.Errorf("%s: filed at %d, want %d", name, k.NextTick, c.want)
+		if k := w.create(strings.ReplaceAll(name, " ", "-"), c.due); k.DueMinute != c.want {
+			t.Errorf("%s: filed at %d, want %d", name, k.DueMinute, c.want)
 		}
 	}
 	// The clock is set back to before minutes that are closed.
@@ -41,8 +41,8 @@ func TestFilingNeverChoosesThePresentMinuteOrAClosedOne(t *testing.T) {
 	w.clock.Advance(10 * time.Minute)
 	w.tick()
 	w.clock.Jump(-8 * time.Minute)
-	if k := w.create("set-back", w.clock.Now()); k.NextTick != minuteOf(minutes(12)) {
-		t.Errorf("with the clock set back, filed at %d, want %d", k.NextTick, minuteOf(minutes(12)))
+	if k := w.create("set-back", w.clock.Now()); k.DueMinute != minuteOf(minutes(12)) {
+		t.Errorf("with the clock set back, filed at %d, want %d", k.DueMinute, minuteOf(minutes(12)))
 	}
 	w.expectTick()
 	w.clock.Advance(9 * time.Minute)
@@ -168,7 +168,7 @@ func TestAFullMinuteSpills(t *testing.T) {
 	w := newWorld(t)
 	filed := map[int64]int{}
 	for i := range 2*limit + 10 {
-		filed[w.create(fmt.Sprintf("k%05d", i), minutes(10)).NextTick]++
+		filed[w.create(fmt.Sprintf("k%05d", i), minutes(10)).DueMinute]++
 	}
 	first := minuteOf(minutes(10))
 	if filed[first] != limit || filed[first+1] != limit || filed[first+2] != 10 {
@@ -177,14 +177,14 @@ func TestAFullMinuteSpills(t *testing.T) {
 	// A key in a later minute stays there.
 	w.counting.Reset()
 	spilled := w.key(fmt.Sprintf("k%05d", 2*limit))
-	if next := w.commit(spilled, minutes(10)); next.NextTick != first+2 || w.counting.Total() != (storetest.Counts{Put: 1}) {
-		t.Errorf("a spilled key moved from %d to %d for %v", spilled.NextTick, next.NextTick, w.counting.Total())
+	if next := w.commit(spilled, minutes(10)); next.DueMinute != first+2 || w.counting.Total() != (storetest.Counts{Put: 1}) {
+		t.Errorf("a spilled key moved from %d to %d for %v", spilled.DueMinute, next.DueMinute, w.counting.Total())
 	}
 	// A new process counts the keys in each minute with one List.
 	w.restart()
 	w.counting.Reset()
-	if k := w.create("new", minutes(10)); k.NextTick != first+2 {
-		t.Errorf("after a restart filed at %d, want %d", k.NextTick, first+2)
+	if k := w.create("new", minutes(10)); k.DueMinute != first+2 {
+		t.Errorf("after a restart filed at %d, want %d", k.DueMinute, first+2)
 	}
 	if got := w.counting.Total().List; got != 3 {
 		t.Errorf("counting took %d lists", got)
@@ -424,7 +424,7 @@ func TestLostFiling(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	k := w.create("a", minutes(10))
-	lost := func() bool { return w.store.LostFromDueIndex(k.NextTick) }
+	lost := func() bool { return w.store.LostFromDueIndex(k.DueMinute) }
 	w.clock.Advance(9 * time.Minute)
 	if lost() {
 		t.Error("lost before its minute")
@@ -473,7 +473,7 @@ func TestPostpone(t *testing.T) {
 	w := newWorld(t)
 	k := w.create("a", minutes(1))
 	w.clock.Advance(2 * time.Minute)
-	if _, err := w.store.Postpone(t.Context(), "a", k.NextTick, minutes(30)); err != nil {
+	if _, err := w.store.Postpone(t.Context(), "a", k.DueMinute, minutes(30)); err != nil {
 		t.Fatal(err)
 	}
 	w.expectTick()
@@ -499,7 +499,7 @@ func TestEveryFailureOfFiling(t *testing.T) {
 		} else {
 			w.restart()
 		}
-		want := w.key("a").NextTick
+		want := w.key("a").DueMinute
 		w.clock.Advance(2 * time.Hour)
 		minutes, err := w.store.DueMinutes(t.Context())
 		if err != nil {
@@ -533,18 +533,18 @@ func TestFilingFollowsTheClockBack(t *testing.T) {
 	ahead := w.create("ahead", w.clock.Now().Add(time.Hour))
 	w.clock.Jump(-365 * 24 * time.Hour)
 	k := w.create("after", minutes(60))
-	if k.NextTick != minuteOf(minutes(60)) {
-		t.Errorf("a key due in an hour is filed %d minutes from now", k.NextTick-minuteOf(w.clock.Now()))
+	if k.DueMinute != minuteOf(minutes(60)) {
+		t.Errorf("a key due in an hour is filed %d minutes from now", k.DueMinute-minuteOf(w.clock.Now()))
 	}
 	w.tick()
-	if k := w.create("later", minutes(61)); k.NextTick != minuteOf(minutes(61)) {
-		t.Errorf("after a tick it is filed %d minutes from now", k.NextTick-minuteOf(w.clock.Now()))
+	if k := w.create("later", minutes(61)); k.DueMinute != minuteOf(minutes(61)) {
+		t.Errorf("after a tick it is filed %d minutes from now", k.DueMinute-minuteOf(w.clock.Now()))
 	}
 	w.clock.Advance(62 * time.Minute)
 	w.expectTick("after", "later")
 	w.clock.Advance(2 * time.Hour)
 	w.expectTick("before")
-	w.clock.Advance(time.Unix(ahead.NextTick*60, 0).Sub(w.clock.Now()))
+	w.clock.Advance(time.Unix(ahead.DueMinute*60, 0).Sub(w.clock.Now()))
 	w.expectTick("ahead")
 }
 
@@ -566,7 +566,7 @@ func TestAKeyFiledForLongAfterItIsDueIsReported(t *testing.T) {
 	if id := <-w.store.Reindex.Items(); id != "far" {
 		t.Errorf("%q is to be filed again", id)
 	}
-	if !w.store.IndexedTooLate(far.NextTick, minutes(24*60)) || w.store.IndexedTooLate(far.NextTick, minutes(365*24*60)) || w.store.IndexedTooLate(far.NextTick, time.Time{}) {
+	if !w.store.IndexedTooLate(far.DueMinute, minutes(24*60)) || w.store.IndexedTooLate(far.DueMinute, minutes(365*24*60)) || w.store.IndexedTooLate(far.DueMinute, time.Time{}) {
 		t.Error("the key is misfiled if it is due tomorrow, and only then")
 	}
 }

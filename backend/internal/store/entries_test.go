@@ -439,8 +439,8 @@ func TestATombstoneRemembersWhatLeaked(t *testing.T) {
 	if tomb == nil || tomb.Deleted.IsZero() || len(tomb.Versions) != 1 || tomb.Versions[0].State != keyring.StateCompromised {
 		t.Fatalf("the tombstone is %+v", tomb)
 	}
-	if tomb.Cleanup != nil || tomb.NextTick != 0 {
-		t.Errorf("the tombstone is not finished: %+v, filed at %d", tomb.Cleanup, tomb.NextTick)
+	if tomb.Cleanup != nil || tomb.DueMinute != 0 {
+		t.Errorf("the tombstone is not finished: %+v, filed at %d", tomb.Cleanup, tomb.DueMinute)
 	}
 	if k, err := w.store.KeyByName(t.Context(), "name-a"); k != nil || err != nil {
 		t.Errorf("its name is still taken: %v, %v", k, err)

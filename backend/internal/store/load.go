@@ -46,7 +46,7 @@ func (s *Store) KeyInPassing(ctx context.Context, id string) (*keyring.Key, erro
 		return nil, err
 	}
 	fill(k)
-	if s.LostFromDueIndex(k.NextTick) {
+	if s.LostFromDueIndex(k.DueMinute) {
 		s.Reindex.Add(id)
 	}
 	return k, nil
@@ -57,7 +57,7 @@ func (s *Store) KeyInPassing(ctx context.Context, id string) (*keyring.Key, erro
 // PutBack of Reindex. PutBack is for cached keys: very many may need a check at the same time,
 // and none of them is to wake a worker that waits because storage fails.
 func (s *Store) checkIndexed(k *keyring.Key, queue func(id string) bool) {
-	if s.Reindex == nil || !s.LostFromDueIndex(k.NextTick) && !s.mayBeIndexedTooLate(k.NextTick) {
+	if s.Reindex == nil || !s.LostFromDueIndex(k.DueMinute) && !s.mayBeIndexedTooLate(k.DueMinute) {
 		return
 	}
 	if !queue(k.ID) {

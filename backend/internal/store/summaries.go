@@ -23,7 +23,7 @@ func (s *Store) Summary(ctx context.Context, id string) (*keyring.Key, error) {
 	if k == nil {
 		return nil, err
 	}
-	if s.LostFromDueIndex(k.NextTick) {
+	if s.LostFromDueIndex(k.DueMinute) {
 		s.Reindex.Add(id)
 	}
 	if k = k.Summary(); s.summaries.hasRoom(id) { // else each list would evict what the next one begins with
