@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// noteTime bounds how long a request waits for the storage of pages and notes.
-	noteTime = 2 * time.Second
+	// saveTime bounds how long a request waits for the storage of pages and the journal.
+	saveTime = 2 * time.Second
 	// pauseTime is for how long after a failure storage is not asked again, so that requests in
 	// between do not wait.
 	pauseTime = 5 * time.Second
@@ -52,11 +52,11 @@ type sourceRef struct {
 func (f *FirstUse) ref() sourceRef { return sourceRef{f.KeyID, f.Version, f.Source} }
 
 // firstUses stores from which sources each version is used, before the use is answered. What a
-// page has needs no write; index knows that. The rest goes to notes, entries in storage with
+// page has needs no write; index knows that. The rest goes to the journal, entries in storage with
 // many first uses each, and stays there until a flush has brought it to its page. There is one
 // write at a time. It stores all first uses that came during the one before it.
 type firstUses struct {
-	notes   store.Folder
+	journal store.Folder
 	index   *index
 	tracker *Tracker
 	clock   clock.Clock
@@ -69,33 +69,33 @@ type firstUses struct {
 	// Elapsed; 0 if it has not.
 	pausedUntil atomic.Int64
 	// lastRecovery is when Recover last began, by the clock's Elapsed, plus 1; 0 if it never
-	// did. recovering makes all requests that need the notes wait for one Recover.
+	// did. recovering makes all requests that need the journal entries wait for one Recover.
 	lastRecovery atomic.Int64
 	recovering   singleflight.Group
-	// writing is held while a note is written. It guards openNote, to which the next write
+	// writing is held while a journal entry is written. It guards openEntry, to which the next write
 	// adds.
-	writing  *semaphore.Weighted
-	openNote *note
+	writing   *semaphore.Weighted
+	openEntry *journalEntry
 
 	mu sync.Mutex
 	// next has the uses that the next write stores, nil if there are none.
 	next *batch
-	// notesByName has the notes in storage that this process knows. last is the number in the
+	// entriesByName has the journal entries in storage that this process knows. last is the number in the
 	// name of the newest one that it made.
-	notesByName map[string]*note
-	last        uint64
-	// uses has the first uses that are in notes, by key, and count is how many they are.
-	uses  map[string][]notedUse
+	entriesByName map[string]*journalEntry
+	last          uint64
+	// uses has the first uses that are in the journal, by key, and count is how many they are.
+	uses  map[string][]journaledUse
 	count int
 	// unrecorded has the versions in uses whose first use may be missing in the history of
 	// their key.
 	unrecorded map[VersionRef]struct{}
-	// deletedKeys has the keys that were deleted last. Their uses are not noted any more.
+	// deletedKeys has the keys that were deleted last. Their uses are not journaled any more.
 	deletedKeys *lru.Cache[string, struct{}]
-	// notesRead is set once the notes of earlier processes were read. damaged has the names of
+	// journalRead is set once the journal entries of earlier processes were read. damaged has the names of
 	// those that could not be decoded: which uses are in them is unknown.
-	notesRead bool
-	damaged   []string
+	journalRead bool
+	damaged     []string
 }
 
 func newFirstUses(t *Tracker, x *index, notes store.Folder, c clock.Clock, logger hclog.Logger, o *Options) *firstUses {
@@ -104,18 +104,18 @@ func newFirstUses(t *Tracker, x *index, notes store.Folder, c clock.Clock, logge
 		panic(err) // the library refuses only a size below one
 	}
 	return &firstUses{
-		notes: notes, index: x, tracker: t, clock: c, logger: logger, flushSoon: o.FlushSoon, keepUnrecorded: o.KeepUnrecorded, writing: semaphore.NewWeighted(1),
-		notesByName: map[string]*note{}, uses: map[string][]notedUse{}, unrecorded: map[VersionRef]struct{}{}, deletedKeys: deleted,
-		// Notes of earlier processes are not known yet. A random start keeps new names apart from theirs.
+		journal: notes, index: x, tracker: t, clock: c, logger: logger, flushSoon: o.FlushSoon, keepUnrecorded: o.KeepUnrecorded, writing: semaphore.NewWeighted(1),
+		entriesByName: map[string]*journalEntry{}, uses: map[string][]journaledUse{}, unrecorded: map[VersionRef]struct{}{}, deletedKeys: deleted,
+		// Journal entries of earlier processes are not known yet. A random start keeps new names apart from theirs.
 		last: t.hash("notes"),
 	}
 }
 
 // SaveFirstUses returns once storage has these first uses. From then on a crash can lose how
 // often the versions were used, but not that they were, and from where. Uses that storage does not
-// have yet are written to a note, from which Flush brings them to their page. Others cost no write.
+// have yet are written to a journal entry, from which Flush brings them to their page. Others cost no write.
 //
-// It waits for noteTime at most, and not at all within pauseTime of a failure. After an error the
+// It waits for saveTime at most, and not at all within pauseTime of a failure. After an error the
 // uses stay counted in memory, and the next use or flush stores them.
 func (u *firstUses) SaveFirstUses(ctx context.Context, uses ...*FirstUse) error {
 	fresh := u.unsaved(uses)
@@ -155,9 +155,9 @@ func (u *firstUses) unsaved(uses []*FirstUse) []*FirstUse {
 	var unsaved []*FirstUse
 	for _, f := range uses {
 		u.mu.Lock()
-		noted := u.noted(f)
+		journaled := u.journaled(f)
 		u.mu.Unlock()
-		if noted || u.index.covers(f) {
+		if journaled || u.index.covers(f) {
 			u.tracker.markSaved(f)
 		} else {
 			unsaved = append(unsaved, f)
@@ -166,10 +166,10 @@ func (u *firstUses) unsaved(uses []*FirstUse) []*FirstUse {
 	return unsaved
 }
 
-// save stores those uses that no page has, and returns once that is done or noteTime is over.
+// save stores those uses that no page has, and returns once that is done or saveTime is over.
 // It reads the pages whose sources are not in memory, and hands the rest to the next write.
 func (u *firstUses) save(ctx context.Context, uses []*FirstUse) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveTime)
 	defer cancel()
 	fresh := map[sourceRef]*FirstUse{}
 	var failed error
@@ -213,20 +213,20 @@ type batch struct {
 	done chan struct{}
 }
 
-// write stores a batch as soon as the write before it is over. It may wait noteTime for that,
+// write stores a batch as soon as the write before it is over. It may wait saveTime for that,
 // and as long for each of its own writes, whoever of its callers gives up. While too many uses
 // wait for a flush, it asks for one and stores nothing.
 func (u *firstUses) write(ctx context.Context, b *batch) {
 	defer close(b.done)
 	defer panics.Recover(&b.err)
-	inTime, cancel := context.WithTimeout(ctx, noteTime)
+	inTime, cancel := context.WithTimeout(ctx, saveTime)
 	b.err = u.writing.Acquire(inTime, 1)
 	cancel()
 	u.mu.Lock()
 	u.next = nil
 	// What the write before this one has stored is left out.
-	maps.DeleteFunc(b.uses, func(_ sourceRef, f *FirstUse) bool { return u.noted(f) })
-	full := u.count >= maxNoted
+	maps.DeleteFunc(b.uses, func(_ sourceRef, f *FirstUse) bool { return u.journaled(f) })
+	full := u.count >= maxJournaled
 	u.mu.Unlock()
 	if b.err != nil {
 		return
@@ -237,7 +237,7 @@ func (u *firstUses) write(ctx context.Context, b *batch) {
 		b.err = errFull
 		return
 	}
-	for part := range slices.Chunk(slices.Collect(maps.Values(b.uses)), maxNoteUses-noteUses) {
+	for part := range slices.Chunk(slices.Collect(maps.Values(b.uses)), maxEntryUses-entryUses) {
 		if b.err = u.put(ctx, part); b.err != nil {
 			return
 		}

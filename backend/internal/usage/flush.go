@@ -28,7 +28,7 @@ const (
 // Idle reports whether a flush would have nothing to do. It touches no storage, and returns
 // false while a page is worked on.
 func (s *Store) Idle() bool {
-	if s.hasForgotten() || !s.firstUses.noNotes() || len(s.tracker.unflushedKeys()) > 0 {
+	if s.hasForgotten() || !s.firstUses.journalIsEmpty() || len(s.tracker.unflushedKeys()) > 0 {
 		return false
 	}
 	if !s.paging.TryAcquire(1) {
@@ -38,7 +38,7 @@ func (s *Store) Idle() bool {
 	return len(s.unchecked(s.clock.Now())) == 0
 }
 
-// Flush adds what was counted since the last flush, and the first uses in notes, to the pages,
+// Flush adds what was counted since the last flush, and the first uses in the journal, to the pages,
 // and splits pages that have grown too large. It reads and writes each page whose keys were
 // used, with at most maxWrites writes. Once an hour it also reads the other pages that were used
 // in the last day, at most maxIdlePages in one flush. Counts that could not be stored stay in
@@ -49,13 +49,13 @@ func (s *Store) Flush(ctx context.Context, now time.Time, retention time.Duratio
 	if err := s.beginFlush(ctx, retention); err != nil {
 		return err
 	}
-	noted, err := s.firstUses.closeAndListKeys(ctx)
+	journaled, err := s.firstUses.closeAndListKeys(ctx)
 	if err != nil {
 		return err
 	}
 	var errs []error
 	failed := 0
-	dirty := append(s.tracker.unflushedKeys(), noted...)
+	dirty := append(s.tracker.unflushedKeys(), journaled...)
 	slices.Sort(dirty)
 	dirty = slices.Compact(dirty)
 	for writes := maxWrites; writes >= splitWrites && (len(dirty) > 0 || s.hasForgotten()); {
@@ -83,7 +83,7 @@ func (s *Store) Flush(ctx context.Context, now time.Time, retention time.Duratio
 			break
 		}
 	}
-	return errors.Join(append(errs, s.checkIdlePages(ctx, now), s.firstUses.deleteDoneNotes(ctx))...)
+	return errors.Join(append(errs, s.checkIdlePages(ctx, now), s.firstUses.deleteDoneEntries(ctx))...)
 }
 
 // beginFlush sets the retention, and checks whether the clock has jumped.

@@ -104,14 +104,14 @@ func (s *Store) addCounts(
 }
 
 // takeAdditions returns what is to be added to a key, whose record on the page is k: its
-// counts, which it takes from the Tracker, and the noted first uses that neither these nor the
+// counts, which it takes from the Tracker, and the journaled first uses that neither these nor the
 // page have. It returns nothing if the key was deleted.
 func (s *Store) takeAdditions(ctx context.Context, k *page.Key, id string) page.Delta {
 	d := s.tracker.takeUnflushed(id)
 	if s.firstUses.deletedKeys.Contains(id) {
 		return nil // the key was used while it was being deleted
 	}
-	missing := slices.DeleteFunc(s.firstUses.notedUses(id, true), func(f FirstUse) bool {
+	missing := slices.DeleteFunc(s.firstUses.journaledUses(id, true), func(f FirstUse) bool {
 		return k.Covers(f.Version, f.Source) || d[f.Version][f.Source].Count > 0
 	})
 	if len(d) == 0 && len(missing) > 0 && s.Deleted != nil && s.Deleted(ctx, id) {

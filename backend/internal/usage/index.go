@@ -291,12 +291,12 @@ func (os *sourcesCache) purge() {
 }
 
 // doShared runs work once for all who call it with the same name at the same time, and returns
-// its error to each. A caller stops waiting when its context ends; work itself has noteTime,
+// its error to each. A caller stops waiting when its context ends; work itself has saveTime,
 // whoever gives up.
 func doShared(ctx context.Context, group *singleflight.Group, name string, work func(context.Context) error) error {
 	done := group.DoChan(name, func() (_ any, err error) {
 		defer panics.Recover(&err)
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteTime)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveTime)
 		defer cancel()
 		return nil, work(ctx)
 	})

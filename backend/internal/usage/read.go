@@ -91,9 +91,9 @@ type snapshot struct {
 }
 
 type snapshotKey struct {
-	id    string
-	live  map[int]Version
-	noted []FirstUse
+	id        string
+	live      map[int]Version
+	journaled []FirstUse
 }
 
 // snapshotOf reads the page of the first of keyIDs. The snapshot has this key, and those right
@@ -120,7 +120,7 @@ func (s *Store) snapshotOf(ctx context.Context, keyIDs []string, now time.Time) 
 		}
 		live := map[int]Version{}
 		s.tracker.addLive(id, live, now)
-		at.keys = append(at.keys, snapshotKey{id, live, s.firstUses.notedUses(id, false)})
+		at.keys = append(at.keys, snapshotKey{id, live, s.firstUses.journaledUses(id, false)})
 	}
 	return at, nil
 }
@@ -156,7 +156,7 @@ func (l *snapshot) use(i int) (use map[int]Version, dropped int, err error) {
 			use[number] = v
 		}
 	}
-	for _, f := range one.noted {
+	for _, f := range one.journaled {
 		v := of(f.Version)
 		if v.Sources[f.Source].Count == 0 {
 			v.add(f.Source, Source{Count: 1, LastUsed: f.At, accepted: page.AcceptedAt(f.At), Networks: unknownAt(f.At)})

@@ -11,37 +11,37 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage/page"
 )
 
-// Recover reads the notes that a crash, or another node, has left behind. Until that is done,
+// Recover reads the journal entries that a crash, or another node, has left behind. Until that is done,
 // no version counts as drained. Once all are read, it touches no storage. It logs what fails,
 // and the next call tries that again.
 func (u *firstUses) Recover(ctx context.Context) {
 	u.lastRecovery.Store(int64(u.clock.Elapsed()) + 1)
-	if err := u.readNotes(ctx); err != nil {
+	if err := u.readJournal(ctx); err != nil {
 		u.logger.Warn("the notes of first uses could not be read; this is tried again, and until it succeeds no version counts as drained", "error", err)
 	}
 }
 
-// readNotes reads the notes that this process does not know. If that was done before, and none
+// readJournal reads the journal entries that this process does not know. If that was done before, and none
 // was damaged, it does nothing.
-func (u *firstUses) readNotes(ctx context.Context) error {
+func (u *firstUses) readJournal(ctx context.Context) error {
 	u.mu.Lock()
-	done, former := u.notesRead && len(u.damaged) == 0, u.damaged
+	done, former := u.journalRead && len(u.damaged) == 0, u.damaged
 	u.mu.Unlock()
 	if done {
 		return nil
 	}
-	names, err := u.notes.List(ctx)
+	names, err := u.journal.List(ctx)
 	if err != nil {
 		return err
 	}
 	var damaged []string
 	for _, name := range names {
-		switch err := u.readNote(ctx, name); {
+		switch err := u.readEntry(ctx, name); {
 		case errors.Is(err, page.ErrDamaged):
 			damaged = append(damaged, name)
 			if !slices.Contains(former, name) {
 				u.logger.Error("a note of first uses cannot be read: until it is restored or deleted, no version counts as drained",
-					"path", u.notes.Path(name), "error", err)
+					"path", u.journal.Path(name), "error", err)
 			}
 		case err != nil:
 			return err
@@ -49,46 +49,46 @@ func (u *firstUses) readNotes(ctx context.Context) error {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.notesRead, u.damaged = true, damaged
+	u.journalRead, u.damaged = true, damaged
 	return nil
 }
 
-// readNote reads a note, unless this process knows it.
-func (u *firstUses) readNote(ctx context.Context, name string) error {
+// readEntry reads a journal entry, unless this process knows it.
+func (u *firstUses) readEntry(ctx context.Context, name string) error {
 	u.mu.Lock()
-	_, own := u.notesByName[name]
+	_, own := u.entriesByName[name]
 	u.mu.Unlock()
 	if own {
 		return nil
 	}
-	data, err := u.notes.GetRaw(ctx, name)
+	data, err := u.journal.GetRaw(ctx, name)
 	if err != nil || data == nil {
-		return err // nil if the note was deleted since it was listed
+		return err // nil if the journal entry was deleted since it was listed
 	}
-	uses, err := decodeNote(data)
+	uses, err := decodeJournalEntry(data)
 	if err != nil {
 		return err
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.notesByName[name] = &note{name: name, closed: true}
-	u.addNoted(u.notesByName[name], uses)
+	u.entriesByName[name] = &journalEntry{name: name, closed: true}
+	u.addJournaled(u.entriesByName[name], uses)
 	return nil
 }
 
-// rereadNotes makes the next Recover read the notes that another node may have left.
-func (u *firstUses) rereadNotes() {
+// rereadJournal makes the next Recover read the journal entries that another node may have left.
+func (u *firstUses) rereadJournal() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.notesRead = false
+	u.journalRead = false
 }
 
-// whyUnread returns why the uses in some notes are not known, or "" if all are. If the notes
-// were not read since the start, it has Recover read them now: that takes noteTime at most, and
+// whyUnread returns why the uses in some journal entries are not known, or "" if all are. If the journal entries
+// were not read since the start, it has Recover read them now: that takes saveTime at most, and
 // is tried at most once in pauseTime.
 func (u *firstUses) whyUnread(ctx context.Context) (why string) {
 	u.mu.Lock()
-	known := u.notesRead
+	known := u.journalRead
 	u.mu.Unlock()
 	if last := u.lastRecovery.Load(); !known && (last == 0 || u.clock.Elapsed()-time.Duration(last) >= pauseTime) {
 		_ = doShared(ctx, &u.recovering, "", func(ctx context.Context) error {
@@ -99,7 +99,7 @@ func (u *firstUses) whyUnread(ctx context.Context) (why string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch {
-	case !u.notesRead:
+	case !u.journalRead:
 		return "which sources used it before the start is not known yet: their notes are still to be read"
 	case len(u.damaged) > 0:
 		return "a stored note of first uses could not be read"

@@ -256,7 +256,7 @@ func TestWhatIsToldIsNotedNoMore(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	noted := func(want ...int) {
+	journaled := func(want ...int) {
 		t.Helper()
 		var got []int
 		for _, f := range b.Unrecorded() {
@@ -269,12 +269,12 @@ func TestWhatIsToldIsNotedNoMore(t *testing.T) {
 	}
 	use(1, "c|eu")
 	use(1, "c|us")
-	noted(1)
+	journaled(1)
 	b.MarkRecorded("k", 1)
-	noted()
+	journaled()
 	use(1, "c|ap")
 	use(2, "c|eu")
-	noted(2)
+	journaled(2)
 }
 
 // TestAMonthOf100000KeysIsBounded checks what the package comment says about 100,000 keys

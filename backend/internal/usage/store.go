@@ -24,15 +24,15 @@ type Options struct {
 	Search Search
 	// FlushSoon asks for a flush, because many first uses wait for one. It must not block.
 	FlushSoon func()
-	// KeepUnrecorded keeps the first uses of a version in notes until MarkRecorded was called
+	// KeepUnrecorded keeps the first uses of a version in the journal until MarkRecorded was called
 	// for it, even if its page has them. So Unrecorded knows of them after a crash.
 	KeepUnrecorded bool
 	// OverlapOf returns until when a former version of a key is accepted beside the current
 	// one, zero if none is. The client networks of the key are kept until then. known is false if
 	// memory does not have the key: it must not touch storage.
 	OverlapOf func(keyID string) (until time.Time, known bool)
-	// Deleted reports whether a key was deleted. It is called for keys that only a note knows,
-	// because a crash may have left that note.
+	// Deleted reports whether a key was deleted. It is called for keys that only a journal entry knows,
+	// because a crash may have left that journal entry.
 	Deleted func(ctx context.Context, keyID string) bool
 }
 
@@ -84,14 +84,14 @@ func NewStore(t *Tracker, pages, notes store.Folder, c clock.Clock, logger hclog
 	}
 }
 
-// Reopen forgets which pages there are and what they have, and has the notes read again,
+// Reopen forgets which pages there are and what they have, and has the journal entries read again,
 // because another node has written to storage.
 func (s *Store) Reopen() {
 	_ = s.paging.Acquire(context.Background(), 1) // it cannot fail, because this context never ends
 	defer s.paging.Release(1)
 	s.index.setDirectory(nil)
 	s.index.sources.purge()
-	s.firstUses.rereadNotes()
+	s.firstUses.rereadJournal()
 }
 
 // Forget drops what is known of a deleted key. The next flush removes it from its page.

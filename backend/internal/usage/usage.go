@@ -9,7 +9,7 @@
 //   - A page is an entry in storage with the counts of many keys, and the client networks from
 //     which they were used lately. It is written about once a minute. Package page defines its
 //     form.
-//   - A note is an entry in storage with first uses: which version was used from which source
+//   - An entry of the journal has first uses: which version was used from which source
 //     for the first time. It is written at once, so that a crash does not hide a source.
 //   - A [Store] keeps the pages and notes of a Tracker, and answers questions about use from all
 //     three.
@@ -18,16 +18,16 @@
 //
 //  1. usage.go: [Tracker.Add] counts it in memory, without storage. If storage may not know its
 //     source yet, Add returns a [FirstUse].
-//  2. first.go: SaveFirstUses of the Store stores that first use in a note, before the request
+//  2. first.go: SaveFirstUses of the Store stores that first use in a journal entry, before the request
 //     is answered.
-//  3. flush.go: [Store.Flush] adds counts and noted uses to the pages, about once a minute and
+//  3. flush.go: [Store.Flush] adds counts and journaled uses to the pages, about once a minute and
 //     when the process stops cleanly. flush_page.go does that for one page. Then Flush deletes
-//     the notes that are no longer needed.
+//     the journal entries that are no longer needed.
 //  4. drained.go: [Store.Drained] judges a version by memory, notes and pages, and by what
 //     verifiers elsewhere have reported.
 //
 // The other files support these steps. live.go hands out what no page has yet, and bounds the
-// memory of a Tracker. notes.go keeps the notes, and recover.go reads those that a crash has
+// memory of a Tracker. journal.go keeps the journal entries, and recover.go reads those that a crash has
 // left. index.go finds the page of a key, and remembers which sources it has. search.go shows
 // what a flush finds to the search for anomalies, and read.go returns the use of a key.
 //
