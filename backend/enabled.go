@@ -38,7 +38,7 @@ func endedFields() fields {
 // make a new one: all versions were revoked, or have reached their age in a role that does not
 // rotate by itself.
 func keyHasEnded(k *keyring.Key, r *role.Role, now time.Time) bool {
-	return len(k.Accepted(now)) == 0 && (k.Dormant() || !r.Schedule().Automatic())
+	return len(k.Accepted(now)) == 0 && (k.EndedByForce || !r.Schedule().Automatic())
 }
 
 // checkEnded refuses a write whose field ended says otherwise than the key.

@@ -336,7 +336,7 @@ func (b *Bulk) doKey(ctx context.Context, job *Job, id string) (changed bool, re
 		return false, 0, label, nil
 	}
 	label = k.Name
-	if k.Dormant() {
+	if k.EndedByForce {
 		return false, 0, label, checkSkip(k, job.Overrides, b.store.Now())
 	}
 	reason := strings.TrimSpace("bulk rotation " + job.ID + " " + job.Reason)

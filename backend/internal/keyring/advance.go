@@ -23,7 +23,7 @@ const minRecheck = time.Minute
 func (k *Key) Advance(c Cause, p Policy, drained Drained) *Key {
 	n, c, changed := k.beginTransition(c) // it retires the versions whose time is over
 	_, hasActive := n.Active()
-	if pending, ok := n.Pending(); ok && n.ClosedBy(c.Now, p) == nil && !n.Dormant() && (!hasActive || clock.Reached(pending.PromoteTime(), c.Now)) {
+	if pending, ok := n.Pending(); ok && n.ClosedBy(c.Now, p) == nil && !n.EndedByForce && (!hasActive || clock.Reached(pending.PromoteTime(), c.Now)) {
 		n.promote(c, p, pending)
 		if pending.AwaitsUse() { // it only fills a gap: a key that rotates by itself gets a new version
 			n.RotateAt = c.Now
@@ -88,7 +88,7 @@ func (k *Key) NextDue(now time.Time, p Policy, drained Drained) time.Time {
 		v := &k.Versions[i]
 		switch v.State {
 		case StatePending:
-			if k.ClosedBy(now, p) == nil && !k.Dormant() {
+			if k.ClosedBy(now, p) == nil && !k.EndedByForce {
 				if !hasActive {
 					due.Add(now)
 				}

@@ -135,7 +135,7 @@ func TestClockSetBackReverdictsNothing(t *testing.T) {
 	// A revocation holds, too, and the key gets no new version by itself.
 	f.must(f.revoke(-time.Hour, keyring.RevokeOptions{Version: 3, Force: true}))
 	f.wantCode(-time.Hour, 3, record.CodeRevoked)
-	if !f.k.Dormant() {
+	if !f.k.EndedByForce {
 		t.Error("equal times hide which version was the last")
 	}
 }

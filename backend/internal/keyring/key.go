@@ -303,8 +303,3 @@ func (k *Key) Clone() *Key {
 	c.Confirmations = slices.Clone(k.Confirmations)
 	return &c
 }
-
-// Dormant reports whether the key has been left without an active version by
-// force: automation then leaves it alone until somebody rotates it, promotes
-// what is pending or rolls back.
-func (k *Key) Dormant() bool { return k.EndedByForce }

@@ -591,8 +591,8 @@ func (m *machine) checkShape() {
 	} else if !ok && m.w.active != 0 || !ok && !m.w.forced && m.w.p.VersionTTL == 0 {
 		m.Fatalf("no version is active, the twin says %d", m.w.active)
 	}
-	if m.k.Dormant() != m.w.forced {
-		m.Fatalf("dormant %t, the twin says %t", m.k.Dormant(), m.w.forced)
+	if m.k.EndedByForce != m.w.forced {
+		m.Fatalf("dormant %t, the twin says %t", m.k.EndedByForce, m.w.forced)
 	}
 }
 

@@ -110,9 +110,9 @@ func TestEmergencyNeverFailsForAFullWindow(t *testing.T) {
 	})
 }
 
-// TestEndedByForceIsDormantUntilRevived checks that a key gets no new version by itself
+// TestEndedByForceLastsUntilRevived checks that a key gets no new version by itself
 // after somebody has ended it on purpose. Only a request revives it.
-func TestEndedByForceIsDormantUntilRevived(t *testing.T) {
+func TestEndedByForceLastsUntilRevived(t *testing.T) {
 	t.Parallel()
 	dormant := func(t *testing.T) *fixture {
 		p := policy()
@@ -122,7 +122,7 @@ func TestEndedByForceIsDormantUntilRevived(t *testing.T) {
 		f.must(f.overlap(0, 24*time.Hour))
 		f.must(f.rotate(0, keyring.RotateOptions{Overlap: time.Hour, ActivationDelay: time.Hour}))
 		f.must(f.revoke(time.Minute, keyring.RevokeOptions{Version: 2, Force: true}))
-		if _, ok := f.k.Active(); ok || !f.k.Dormant() {
+		if _, ok := f.k.Active(); ok || !f.k.EndedByForce {
 			t.Fatal("there is an active version, or automation goes on")
 		}
 		return f
@@ -133,7 +133,7 @@ func TestEndedByForceIsDormantUntilRevived(t *testing.T) {
 		f.tick(100 * time.Hour)
 		f.wantState(3, pending)
 		f.k = reload(t, f.k)
-		if !f.k.Dormant() {
+		if !f.k.EndedByForce {
 			t.Error("it is forgotten")
 		}
 		if due := f.k.NextDue(t0.Add(100*time.Hour), f.p, neverDrained); !due.IsZero() {
@@ -145,7 +145,7 @@ func TestEndedByForceIsDormantUntilRevived(t *testing.T) {
 		f := dormant(t)
 		f.must(f.promote(time.Hour, 0))
 		f.wantState(3, active)
-		if f.k.Dormant() {
+		if f.k.EndedByForce {
 			t.Error("still dormant")
 		}
 	})
@@ -157,7 +157,7 @@ func TestEndedByForceIsDormantUntilRevived(t *testing.T) {
 		if e := f.k.History[len(f.k.History)-2]; e.Detail != "from no active version" {
 			t.Errorf("detail %q", e.Detail)
 		}
-		if f.k.Dormant() {
+		if f.k.EndedByForce {
 			t.Error("still dormant")
 		}
 	})
@@ -167,7 +167,7 @@ func TestEndedByForceIsDormantUntilRevived(t *testing.T) {
 		f.must(f.revoke(time.Hour, keyring.RevokeOptions{Version: 3}))
 		f.must(f.rotate(time.Hour, keyring.RotateOptions{Overlap: time.Hour, ActivationDelay: time.Hour}))
 		f.wantState(4, active)
-		if f.k.Dormant() {
+		if f.k.EndedByForce {
 			t.Error("still dormant")
 		}
 		f.wantTime("the end of version 1", f.version(1).AcceptedUntil, 24*time.Hour)
@@ -179,8 +179,8 @@ func TestEndedByForceIsDormantUntilRevived(t *testing.T) {
 		f.must(f.overlap(0, 0))
 		f.must(f.rollback(time.Minute, keyring.RollbackOptions{Version: 1}))
 		f.must(f.revoke(time.Hour, keyring.RevokeOptions{Version: 1, Force: true}))
-		if _, kept := f.k.Version(1); kept || !f.k.Dormant() {
-			t.Errorf("kept %t, dormant %t", kept, f.k.Dormant())
+		if _, kept := f.k.Version(1); kept || !f.k.EndedByForce {
+			t.Errorf("kept %t, dormant %t", kept, f.k.EndedByForce)
 		}
 	})
 	t.Run("all, where none was active", func(t *testing.T) {
@@ -189,11 +189,11 @@ func TestEndedByForceIsDormantUntilRevived(t *testing.T) {
 		p.VersionTTL = time.Hour
 		f := named(t, p)
 		f.tick(time.Hour)
-		if f.k.Dormant() {
+		if f.k.EndedByForce {
 			t.Error("age is no force")
 		}
 		f.must(f.revoke(2*time.Hour, keyring.RevokeOptions{All: true}))
-		if !f.k.Dormant() {
+		if !f.k.EndedByForce {
 			t.Error("automation goes on after all were revoked")
 		}
 	})

@@ -258,7 +258,7 @@ func (m *merge) adopt(w Version) {
 // endRevived ends the versions that clients have only because of the restore: holders have got them in exchange for one that had
 // leaked or was revoked, or the schedule has made them for a key that had been left without an active version.
 func (m *merge) endRevived() {
-	k, dormant := m.k, m.export.Dormant()
+	k, dormant := m.k, m.export.EndedByForce
 	for i := range k.Versions {
 		v := &k.Versions[i]
 		made := v.CreatedTime.After(m.saved)

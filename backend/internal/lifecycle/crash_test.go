@@ -412,7 +412,7 @@ func recovered(w *world, sc scenario, id string, lost bool, allowed []string) {
 	}
 	for _, id := range w.ids() {
 		k := w.stored(id)
-		if k.Deleted.IsZero() && !k.Leased() && !k.Dormant() && w.clock.Now().Sub(k.LastRotation) > 24*time.Hour+2*time.Minute {
+		if k.Deleted.IsZero() && !k.Leased() && !k.EndedByForce && w.clock.Now().Sub(k.LastRotation) > 24*time.Hour+2*time.Minute {
 			t.Errorf("%s was last rotated at %s, and it is %s", k.Label(), k.LastRotation, w.clock.Now())
 		}
 		if !k.Deleted.IsZero() && (k.Cleanup != nil || k.DueMinute != 0) {

@@ -55,7 +55,7 @@ func (kp *Keeper) Reschedule(ctx context.Context, id string) error {
 	_, _, _, err := kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
 		next := k.Clone()
 		next.Blocked = ""
-		if _, ok := k.Active(); ok && !k.Unclaimed || k.Dormant() {
+		if _, ok := k.Active(); ok && !k.Unclaimed || k.EndedByForce {
 			next.RotateAt = time.Time{} // else the key needs a version, whatever the schedule
 		}
 		due := kp.due(ctx, next, r, now)

@@ -13,7 +13,7 @@ import (
 // refresh interval of former, if they would miss the overlap.
 func (r *Role) Adopt(k *keyring.Key, former *Role, now time.Time) {
 	k.Role, k.LastRotation, k.Blocked = r.Name, now, ""
-	if _, ok := k.Active(); (!ok || k.Unclaimed) && !k.Dormant() {
+	if _, ok := k.Active(); (!ok || k.Unclaimed) && !k.EndedByForce {
 		return // it needs a version, whatever the schedule
 	}
 	k.RotateAt = time.Time{}

@@ -75,7 +75,7 @@ func FinalChance(k *keyring.Key) time.Time {
 
 // Rotates reports whether k, a key of r, rotates by the schedule.
 func (r *Role) Rotates(k *keyring.Key, now time.Time) bool {
-	return r.Schedule().Automatic() && k.ClosedBy(now, r.Policy()) == nil && !k.Leased() && !k.Dormant()
+	return r.Schedule().Automatic() && k.ClosedBy(now, r.Policy()) == nil && !k.Leased() && !k.EndedByForce
 }
 
 // NextChange returns when static-creds will next answer something else than now: at
