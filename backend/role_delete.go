@@ -108,7 +108,7 @@ func (m *members) add(ctx context.Context, c *call, role, id string) error {
 	if k == nil || !k.Deleted.IsZero() || k.Role != role {
 		return c.store.DropMember(ctx, role, id)
 	}
-	if ended, _ := k.EndedAll(c.store.Now()); ended && k.Leased() {
+	if ended, _ := k.AllEnded(c.store.Now()); ended && k.Leased() {
 		// It is kept for a day so that it can be read, but does not keep the role.
 		return c.keeper.Delete(ctx, id, keyring.Cause{Actor: lifecycle.ActorLease})
 	}

@@ -130,7 +130,7 @@ func (c *call) concerned(ctx context.Context, roleName string, is func(*keyring.
 			if k == nil || !k.Deleted.IsZero() || k.Role != roleName {
 				continue
 			}
-			if ended, _ := k.EndedAll(c.store.Now()); ended && k.Leased() || !is(k) {
+			if ended, _ := k.AllEnded(c.store.Now()); ended && k.Leased() || !is(k) {
 				continue
 			}
 		}

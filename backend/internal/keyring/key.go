@@ -249,9 +249,9 @@ func (k *Key) Accepted(now time.Time) []int {
 	return numbers
 }
 
-// EndedAll reports whether no version is accepted any more, and when the last
+// AllEnded reports whether no version is accepted any more, and when the last
 // one ended.
-func (k *Key) EndedAll(now time.Time) (bool, time.Time) {
+func (k *Key) AllEnded(now time.Time) (bool, time.Time) {
 	now = k.Now(now)
 	var last time.Time
 	for i := range k.Versions {

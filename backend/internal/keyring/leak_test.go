@@ -82,7 +82,7 @@ func TestNothingRevivesWhatLeaked(t *testing.T) {
 			return leaked, nil
 		})
 		f.refused(keyring.ErrFinal, f.rollback(when, keyring.RollbackOptions{Version: 1, Force: true}))
-		if tomb := f.k.EndAll(at(when), keyring.Cleanup{}); len(tomb.Versions) != 1 || tomb.Versions[0].State != keyring.StateCompromised {
+		if tomb := f.k.Tombstone(at(when), keyring.Cleanup{}); len(tomb.Versions) != 1 || tomb.Versions[0].State != keyring.StateCompromised {
 			t.Errorf("a key that is deleted %s after the leak forgets it", when)
 		}
 	}

@@ -26,7 +26,7 @@ func (k *Key) ForgetAt(now time.Time) time.Time {
 	if !k.Leased() {
 		return time.Time{}
 	}
-	ended, last := k.EndedAll(now)
+	ended, last := k.AllEnded(now)
 	if !ended {
 		return time.Time{}
 	}

@@ -70,7 +70,7 @@ func TestOverlappingLeases(t *testing.T) {
 	f.wantAccepted(time.Hour, 1) // its lease goes on
 	f.tick(4 * time.Hour)
 	f.wantAccepted(4 * time.Hour)
-	ended, last := f.k.EndedAll(t0.Add(4 * time.Hour))
+	ended, last := f.k.AllEnded(t0.Add(4 * time.Hour))
 	if !ended {
 		t.Fatal("a version goes on")
 	}

@@ -135,10 +135,10 @@ func (k *Key) EndLease(c Cause, version int) *Key {
 	return n
 }
 
-// EndAll returns what is stored in place of a deleted key, its tombstone: the compromised
+// Tombstone returns what is stored in place of a deleted key: the compromised
 // versions, which stay refused as such for ever, and cleanup, which lists what is still to be
 // removed.
-func (k *Key) EndAll(c Cause, cleanup Cleanup) *Key {
+func (k *Key) Tombstone(c Cause, cleanup Cleanup) *Key {
 	n, c, _ := k.beginTransition(c)
 	n.Record(c, EventKeyDeleted, 0, "")
 	tomb := &Key{Schema: Schema, ID: n.ID, Name: n.Name, Role: n.Role, CreatedTime: n.CreatedTime, Recorded: n.Recorded,

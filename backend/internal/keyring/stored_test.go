@@ -32,7 +32,7 @@ func TestUnknownFieldsAreKept(t *testing.T) {
 	for what, k := range map[string]*keyring.Key{
 		"key":       f.k,
 		"reloaded":  reload(t, f.k),
-		"tombstone": f.k.EndAll(at(3*time.Hour), keyring.Cleanup{}),
+		"tombstone": f.k.Tombstone(at(3*time.Hour), keyring.Cleanup{}),
 	} {
 		text := dump(t, k)
 		for _, want := range []string{`"shape":{"x":[1]}`, `"curve":"p-256"`} {
@@ -187,7 +187,7 @@ func TestADeletedKeyRemembersWhatLeaked(t *testing.T) {
 	f.must(f.revoke(0, keyring.RevokeOptions{Version: 2}))
 	f.k = f.k.Remember(keyring.Cause{}, nil, keyring.Request{ID: "a", Time: t0})
 	f.must(func(k *keyring.Key) (*keyring.Key, error) {
-		return k.EndAll(at(time.Minute), keyring.Cleanup{Name: "billing"}), nil
+		return k.Tombstone(at(time.Minute), keyring.Cleanup{Name: "billing"}), nil
 	})
 	f.k = reload(t, f.k)
 	f.wantCode(time.Hour, 1, record.CodeCompromised)

@@ -36,7 +36,7 @@ func (kp *Keeper) storeTombstone(ctx context.Context, k *keyring.Key, cause keyr
 	for _, leak := range leaks {
 		last = last.WithLeakedImports(cause, leak)
 	}
-	tomb := last.EndAll(cause, kp.Store.Cleanup(last))
+	tomb := last.Tombstone(cause, kp.Store.Cleanup(last))
 	if err := kp.commit(ctx, k, tomb, nil, cause.Now); err != nil {
 		return nil, err
 	}

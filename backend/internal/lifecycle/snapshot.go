@@ -139,7 +139,7 @@ func (kp *Keeper) recreate(ctx context.Context, o CatchUp) (done CaughtUp, err e
 	case len(leaked) > 0 && !taken, len(leaked) == 0 && !live: // a deleted key has only versions that have leaked
 		// A key that may still be given back keeps its id for that.
 		o.Cause.Now = now
-		next, r = e.EndAll(o.Cause, keyring.Cleanup{Role: e.Role}), nil
+		next, r = e.Tombstone(o.Cause, keyring.Cleanup{Role: e.Role}), nil
 		next.Name, next.Imported, next.Unqueued = "", len(leaked) > 0, nil
 		if live {
 			done.Missing = e.Accepted(now)

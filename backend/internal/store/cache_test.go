@@ -110,7 +110,7 @@ func TestAReaderThatOverlapsADeletion(t *testing.T) {
 		}
 	}()
 	<-reader.reached
-	tomb := k.EndAll(keyring.Cause{Now: start}, w.store.Cleanup(k))
+	tomb := k.Tombstone(keyring.Cause{Now: start}, w.store.Cleanup(k))
 	if err := w.store.CommitKey(t.Context(), k, tomb, start); err != nil {
 		t.Fatal(err)
 	}

@@ -385,7 +385,7 @@ func (w *world) compromise(k *keyring.Key) *keyring.Key {
 
 func (w *world) remove(k *keyring.Key) {
 	w.t.Helper()
-	tomb := k.EndAll(keyring.Cause{Now: w.clock.Now()}, w.store.Cleanup(k))
+	tomb := k.Tombstone(keyring.Cause{Now: w.clock.Now()}, w.store.Cleanup(k))
 	if err := w.store.CommitKey(w.t.Context(), k, tomb, w.clock.Now()); err != nil {
 		w.t.Fatal(err)
 	}
@@ -458,7 +458,7 @@ func TestAnUnfinishedDeletionTakesNothingFromASuccessor(t *testing.T) {
 	w := newWorld(t)
 	old := w.imported("old", secret)
 	old = w.commit(old, minutes(5))
-	tomb := old.EndAll(keyring.Cause{Now: start}, w.store.Cleanup(old))
+	tomb := old.Tombstone(keyring.Cause{Now: start}, w.store.Cleanup(old))
 	if err := w.store.CommitKey(t.Context(), old, tomb, start); err != nil {
 		t.Fatal(err)
 	}

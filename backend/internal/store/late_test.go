@@ -132,7 +132,7 @@ func TestACallerWhoLeavesDoesNotCutItsWrites(t *testing.T) {
 		},
 		"delete": func(ctx context.Context, w *world) error {
 			k := testKey("k")
-			tomb := k.EndAll(keyring.Cause{Now: start}, w.store.Cleanup(k))
+			tomb := k.Tombstone(keyring.Cause{Now: start}, w.store.Cleanup(k))
 			return w.store.FinishDelete(ctx, tomb)
 		},
 		"role":   func(ctx context.Context, w *world) error { return w.store.PutRole(ctx, role.New("r")) },
