@@ -131,7 +131,7 @@ func (w *cutWorld) rules(sc cut) {
 			t.Errorf("the name of %s leads to %s", k.Label(), got)
 		}
 		there = there || k.Name == "acme"
-		if k.Disabled || k.OverAt(w.clock.Now()) || endedOnPurpose(k) || w.read("roles/" + k.Role)[fieldEnabled] == false {
+		if k.Disabled || k.ExpiredAt(w.clock.Now()) || endedOnPurpose(k) || w.read("roles/" + k.Role)[fieldEnabled] == false {
 			if k.Name == "acme" && !w.mayBeEnded(sc) {
 				t.Errorf("%s has ended: %s", k.Label(), w.states("acme"))
 			}

@@ -136,7 +136,7 @@ func (h *holder) refusal(ctx context.Context, c *call, now time.Time) error {
 	k := h.key
 	v, _ := k.Version(h.verdict.Version)
 	var ended clock.Soonest
-	if ended.Add(v.EndedAt(k.Now(now))); k.OverAt(now) {
+	if ended.Add(v.EndedAt(k.Now(now))); k.ExpiredAt(now) {
 		ended.Add(k.ExpireTime)
 	}
 	if ended.IsZero() || !k.Deleted.IsZero() || k.Leased() || v.Imported || k.Exposed(v.Number) {

@@ -67,7 +67,7 @@ func progressOf(k *keyring.Key, uid string) (s progress) {
 	_, active := k.Active()
 	_, pending := k.Pending()
 	unmade := m.Unread != "" && k.Latest() < needs
-	if needs == 0 || !k.Deleted.IsZero() || !unmade && (k.OverAt(k.Recorded) || !active && !pending) {
+	if needs == 0 || !k.Deleted.IsZero() || !unmade && (k.ExpiredAt(k.Recorded) || !active && !pending) {
 		return s // no client waits for a key
 	}
 	s.Clients = 1

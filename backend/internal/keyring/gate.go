@@ -25,14 +25,14 @@ func (k *Key) ClosedBy(now time.Time, p Policy) *Gate {
 		return &Gate{ErrDisabled, "is disabled", "enabled=true"}
 	case p.Disabled:
 		return &Gate{ErrDisabled, fmt.Sprintf("is disabled by its role %q", k.Role), "enabled=true at roles/" + k.Role}
-	case k.OverAt(now):
+	case k.ExpiredAt(now):
 		return &Gate{ErrExpired, fmt.Sprintf("has reached its expire_time (%s)", formatTime(k.ExpireTime)), "a later expire_time"}
 	}
 	return nil
 }
 
-// OverAt reports whether the ExpireTime of the key is over at now.
-func (k *Key) OverAt(now time.Time) bool {
+// ExpiredAt reports whether the ExpireTime of the key is over at now.
+func (k *Key) ExpiredAt(now time.Time) bool {
 	return !k.ExpireTime.IsZero() && !k.Now(now).Before(k.ExpireTime)
 }
 

@@ -46,7 +46,7 @@ func Create(k Key, c Cause, p Policy, m Material, secondary ...Material) *Key {
 	k.CreatedTime, k.CreatedBy, k.CreatedByID = c.Now, c.Actor, cmp.Or(c.EntityID, c.Accessor)
 	k.Recorded = c.Now
 	k.LastRotation = c.Now
-	if !k.OverAt(c.Now) {
+	if !k.ExpiredAt(c.Now) {
 		k.ExpiryTold, _ = k.expirySteps(c.Now) // whoever makes a key for a day needs no warning
 	}
 	n := &k

@@ -88,7 +88,7 @@ func (k *Key) recordExpiry(c Cause) bool {
 		return false
 	}
 	k.ExpiryTold = last
-	if k.OverAt(c.Now) {
+	if k.ExpiredAt(c.Now) {
 		k.Record(c, EventKeyExpired, 0, "expire_time was "+formatTime(k.ExpireTime))
 	} else {
 		k.Record(c, EventKeyExpiring, 0, "expire_time is "+formatTime(k.ExpireTime))

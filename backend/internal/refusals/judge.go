@@ -153,7 +153,7 @@ func (s *Subject) closedBy() (code record.Code, by []string) {
 	if by = refusing(s.Key.Disabled, s.Role.Disabled); by != nil {
 		return record.CodeDisabled, by
 	}
-	return record.CodeExpired, refusing(s.Key.OverAt(s.Now), false)
+	return record.CodeExpired, refusing(s.Key.ExpiredAt(s.Now), false)
 }
 
 // refusedBy reports whether the reason of a refusal still holds, and what has to change. What has happened
@@ -183,7 +183,7 @@ func (s *Subject) refusedBy(r *Refusal, source *rollover.Source) (code record.Co
 		}
 	case record.CodeExpired, record.CodeRetired, record.CodeRevoked, record.CodeCompromised:
 		switch end := v.EndedAt(now); {
-		case r.Code == record.CodeExpired && k.OverAt(now):
+		case r.Code == record.CodeExpired && k.ExpiredAt(now):
 			by = []string{ByKey}
 		case !known:
 			return record.CodeNotFound, []string{ByVersion}, true
