@@ -115,7 +115,7 @@ func (kp *Keeper) rotateIfDue(ctx context.Context, k *keyring.Key, r *role.Role,
 	}
 	o, wait := RotateOverrides{}.unattendedOptions(r, cause.Now)
 	// Clients that may still sleep are waited for, unless the active version ends soon.
-	if _, ok := k.Active(); ok && wait.After(cause.Now) && !clock.Reached(r.LastChance(k), cause.Now) {
+	if _, ok := k.Active(); ok && wait.After(cause.Now) && !clock.Reached(r.RotateBy(k), cause.Now) {
 		next := k.Clone()
 		next.RotateAt = wait
 		return next, nil
@@ -124,7 +124,7 @@ func (kp *Keeper) rotateIfDue(ctx context.Context, k *keyring.Key, r *role.Role,
 		return next, err
 	}
 	p := r.Policy()
-	if clock.Reached(role.FinalChance(k), cause.Now) {
+	if clock.Reached(role.ForceRotateAt(k), cause.Now) {
 		p.MaxAccepted++ // one too many, for the short time until the active version ends
 	}
 	next, _, err := kp.nextVersion(ctx, k, r, p, o, cause)

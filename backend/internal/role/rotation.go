@@ -22,9 +22,9 @@ func (r *Role) NextRotation(k *keyring.Key, now time.Time) time.Time {
 		_, next = r.Schedule().Due(k.LastRotation, now, k.ID)
 	}
 	if waits := k.Blocked != "" && !k.RotateAt.IsZero(); !waits {
-		next = clock.NoLater(next, r.LastChance(k))
+		next = clock.NoLater(next, r.RotateBy(k))
 	}
-	next = clock.NoLater(next, FinalChance(k))
+	next = clock.NoLater(next, ForceRotateAt(k))
 	if !k.ExpireTime.IsZero() && !next.Before(k.ExpireTime) {
 		return time.Time{} // the key is refused by then
 	}
@@ -44,14 +44,14 @@ func (r *Role) PlannedRotation(k *keyring.Key, now time.Time) time.Time {
 	return next
 }
 
-// LastChance returns the latest time at which a key that rotates by itself has to do so,
+// RotateBy returns the latest time at which a key that rotates by itself has to do so,
 // whatever its schedule and its window say. Then the active version gets its whole overlap
 // before version_ttl ends it. It is zero if there is no active version, if that has no maximum
 // age, or if a planned version is pending, which takes the place in time.
 //
 // It is never before the active version was active for a period, or for half of the time that
 // it had left, if that is shorter, as after a rollback.
-func (r *Role) LastChance(k *keyring.Key) time.Time {
+func (r *Role) RotateBy(k *keyring.Key) time.Time {
 	active, ok := k.Active()
 	if _, waiting := k.Planned(); !ok || waiting || active.ExpireTime.IsZero() {
 		return time.Time{}
@@ -62,10 +62,10 @@ func (r *Role) LastChance(k *keyring.Key) time.Time {
 	return active.ExpireTime.Add(-lead)
 }
 
-// FinalChance returns the time shortly before version_ttl ends the active version. From then on
+// ForceRotateAt returns the time shortly before version_ttl ends the active version. From then on
 // nothing may keep the key from a successor, not even the number of accepted versions. It is
-// zero in the same cases as LastChance.
-func FinalChance(k *keyring.Key) time.Time {
+// zero in the same cases as RotateBy.
+func ForceRotateAt(k *keyring.Key) time.Time {
 	active, ok := k.Active()
 	if _, waiting := k.Planned(); !ok || waiting || active.ExpireTime.IsZero() {
 		return time.Time{}
@@ -109,7 +109,7 @@ func (r *Role) Turn(k *keyring.Key, now time.Time) (next *keyring.Key, due bool)
 	if !r.Rotates(k, now) {
 		return k, false
 	}
-	if clock.Reached(r.LastChance(k), now) {
+	if clock.Reached(r.RotateBy(k), now) {
 		return k, true // the active version ends soon, and a window must not prevent its rotation
 	}
 	if k.RotateAt.IsZero() {
@@ -149,7 +149,7 @@ func (r *Role) scheduledTurn(k *keyring.Key, now time.Time) (next *keyring.Key, 
 	}
 	if catchUp := spec.CatchUp(k.LastRotation, at, k.ID); catchUp.After(at) {
 		next := k.Clone()
-		next.RotateAt = clock.NoLater(now.Add(catchUp.Sub(at)), r.LastChance(k))
+		next.RotateAt = clock.NoLater(now.Add(catchUp.Sub(at)), r.RotateBy(k))
 		return next, false
 	}
 	return k, true
