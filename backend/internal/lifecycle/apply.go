@@ -109,7 +109,7 @@ func (kp *Keeper) advance(ctx context.Context, before *keyring.Key, onlyIfDue bo
 // otherwise k. If the rotation has to wait, it returns a copy of k that says when to try again,
 // and why if the rules refuse the rotation or nobody could get the new version.
 func (kp *Keeper) rotateIfDue(ctx context.Context, k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
-	k, due := r.Turn(k, cause.Now)
+	k, due := r.RotationDue(k, cause.Now)
 	if !due {
 		return k, nil
 	}

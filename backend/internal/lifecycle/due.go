@@ -59,7 +59,7 @@ func (kp *Keeper) Reschedule(ctx context.Context, id string) error {
 			next.RotateAt = time.Time{} // else the key needs a version, whatever the schedule
 		}
 		due := kp.due(ctx, next, r, now)
-		// A key that is late is stored in any case: Role.Turn judges its window by when that was.
+		// A key that is late is stored in any case: Role.RotationDue judges its window by when that was.
 		late := r.Rotates(k, now) && clock.Reached(r.Schedule().Next(k.LastRotation, k.ID), now)
 		if k.RotateAt.IsZero() && !late && kp.Store.IndexedAt(k.DueMinute, due) {
 			return k, nil

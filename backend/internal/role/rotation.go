@@ -38,7 +38,7 @@ func (r *Role) PlannedRotation(k *keyring.Key, now time.Time) time.Time {
 	if k.RotateAt.IsZero() || next.IsZero() {
 		return next
 	}
-	if waiting, due := r.Turn(k, next); !due {
+	if waiting, due := r.RotationDue(k, next); !due {
 		return r.NextRotation(waiting, next)
 	}
 	return next
@@ -103,9 +103,9 @@ func (r *Role) NextChange(k *keyring.Key, now time.Time) time.Time {
 // the rounding up to a minute, and the interval of ticks.
 const tickGrace = 2 * time.Minute
 
-// Turn reports whether k, a key of r, is to be rotated now by its schedule. next is k, or, if
+// RotationDue reports whether k, a key of r, is to be rotated now by its schedule. next is k, or, if
 // the rotation is put off, a copy of k that says until when.
-func (r *Role) Turn(k *keyring.Key, now time.Time) (next *keyring.Key, due bool) {
+func (r *Role) RotationDue(k *keyring.Key, now time.Time) (next *keyring.Key, due bool) {
 	if !r.Rotates(k, now) {
 		return k, false
 	}
@@ -113,7 +113,7 @@ func (r *Role) Turn(k *keyring.Key, now time.Time) (next *keyring.Key, due bool)
 		return k, true // the active version ends soon, and a window must not prevent its rotation
 	}
 	if k.RotateAt.IsZero() {
-		return r.scheduledTurn(k, now)
+		return r.scheduledRotationDue(k, now)
 	}
 	if k.RotateAt.After(now) && k.Blocked == "" {
 		return k, false
@@ -130,8 +130,8 @@ func (r *Role) Turn(k *keyring.Key, now time.Time) (next *keyring.Key, due bool)
 	return k, true
 }
 
-// scheduledTurn does what Turn does, for a key whose rotation was not put off before.
-func (r *Role) scheduledTurn(k *keyring.Key, now time.Time) (next *keyring.Key, due bool) {
+// scheduledRotationDue does what RotationDue does, for a key whose rotation was not put off before.
+func (r *Role) scheduledRotationDue(k *keyring.Key, now time.Time) (next *keyring.Key, due bool) {
 	at, spec := now, r.Schedule()
 	// planned is the rotation that the key was waiting for when it was last stored: the next one, if
 	// a window was over then.
