@@ -103,8 +103,8 @@ func (b *Backend) rotateRole(ctx context.Context, c *call) (*logical.Response, e
 		c.warn("all keys of the role are rotated, also " + again + " that were replaced lately: their clients have to change once more. " +
 			"Next time, write the names of the keys to rotate to keys. rollback takes back the rotation of a key")
 	}
-	if now := c.store.Now(); overrides.Overlap != nil && *overrides.Overlap < r.RefreshTold(now) {
-		c.warn(soonRefused("the former versions are", *overrides.Overlap, r.RefreshTold(now)))
+	if now := c.store.Now(); overrides.Overlap != nil && *overrides.Overlap < r.LongestRefresh(now) {
+		c.warn(soonRefused("the former versions are", *overrides.Overlap, r.LongestRefresh(now)))
 	}
 	c.wakeJobs()
 	return jobAnswer(job), nil

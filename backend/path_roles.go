@@ -299,7 +299,7 @@ func (b *Backend) writeRole(ctx context.Context, c *call) (*logical.Response, er
 		c.warn("the reason is not recorded: it is for a change of enabled, scopes or bound_cidrs, and none of them has changed")
 	}
 	if old != nil {
-		next.Succeed(old, c.store.Now())
+		next.InheritRefresh(old, c.store.Now())
 	}
 	moved := old != nil && !old.SameSchedule(next)
 	if moved {

@@ -102,7 +102,7 @@ func (c *call) warnShortOverlap(m *lifecycle.Result) {
 		return
 	}
 	left := former.AcceptedUntil.Sub(former.SupersededTime)
-	if told := m.Role.RefreshTold(former.SupersededTime); left < told {
+	if told := m.Role.LongestRefresh(former.SupersededTime); left < told {
 		c.warn(soonRefused(fmt.Sprintf("version %d is", former.Number), left.Round(time.Second), told))
 	}
 }

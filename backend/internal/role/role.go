@@ -78,10 +78,10 @@ type Role struct {
 	LeakResponse    string            `json:"leak_response"`
 	CustomMetadata  map[string]string `json:"custom_metadata,omitempty"`
 
-	// RefreshFormer is the interval at which clients were told to look for new keys before the
-	// role was changed. Some of them may sleep by it until RefreshFormerUntil.
-	RefreshFormer      time.Duration `json:"refresh_former,omitempty"`
-	RefreshFormerUntil time.Time     `json:"refresh_former_until,omitzero"`
+	// PreviousRefresh is the interval at which clients were told to look for new keys before the
+	// role was changed. Some of them may sleep by it until PreviousRefreshUntil.
+	PreviousRefresh      time.Duration `json:"refresh_former,omitempty"`
+	PreviousRefreshUntil time.Time     `json:"refresh_former_until,omitzero"`
 
 	// Changes says who has last changed what can refuse a client: enabled, scopes and bound_cidrs.
 	// Older plugins recorded none.
@@ -190,27 +190,27 @@ func (r *Role) Refresh() time.Duration {
 	return max(time.Second, min(time.Hour, (r.OverlapPeriod/4).Truncate(time.Second)))
 }
 
-// RefreshTold returns the longest time for which a client may sleep at now before it looks for
+// LongestRefresh returns the longest time for which a client may sleep at now before it looks for
 // a new key: Refresh, or the longer interval that clients were told before the role was
 // changed.
-func (r *Role) RefreshTold(now time.Time) time.Duration {
-	if now.Before(r.RefreshFormerUntil) {
-		return max(r.RefreshFormer, r.Refresh())
+func (r *Role) LongestRefresh(now time.Time) time.Duration {
+	if now.Before(r.PreviousRefreshUntil) {
+		return max(r.PreviousRefresh, r.Refresh())
 	}
 	return r.Refresh()
 }
 
-// Succeed prepares r to take the place of former at now. Clients that asked just before may
+// InheritRefresh prepares r to take the place of former at now. Clients that asked just before may
 // still sleep by the interval that former told them. r remembers that interval if it tells
 // clients to look more often, or if its keys can rotate earlier than clients expect, with an
 // overlap that is over before they wake.
-func (r *Role) Succeed(former *Role, now time.Time) {
-	told := former.RefreshTold(now)
+func (r *Role) InheritRefresh(former *Role, now time.Time) {
+	told := former.LongestRefresh(now)
 	sooner := former.Schedule() != r.Schedule() || r.ActivationDelay < former.ActivationDelay
 	if told <= r.Refresh() && (told <= r.OverlapPeriod || !sooner) {
 		return
 	}
-	r.RefreshFormer, r.RefreshFormerUntil = told, clock.Later(now.Add(former.Refresh()), former.RefreshFormerUntil)
+	r.PreviousRefresh, r.PreviousRefreshUntil = told, clock.Later(now.Add(former.Refresh()), former.PreviousRefreshUntil)
 }
 
 // RecordChanges records in r, which takes the place of former, which of the fields in Changes differ.
@@ -242,8 +242,8 @@ const wakeSlack = 2 * time.Second
 // max_accepted_versions does not allow that, wait is the time at which those clients have
 // woken. Otherwise wait is zero.
 func (r *Role) OverlapFor(active time.Time) (overlap time.Duration, wait time.Time) {
-	awake := r.RefreshFormerUntil.Add(wakeSlack)
-	if r.OverlapPeriod >= r.RefreshFormer+wakeSlack || !active.Before(awake) {
+	awake := r.PreviousRefreshUntil.Add(wakeSlack)
+	if r.OverlapPeriod >= r.PreviousRefresh+wakeSlack || !active.Before(awake) {
 		return r.OverlapPeriod, time.Time{}
 	}
 	asleep := (awake.Sub(active) + time.Second - 1).Truncate(time.Second)

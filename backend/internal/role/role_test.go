@@ -220,12 +220,12 @@ func TestARoleRemembersWhatClientsWereTold(t *testing.T) {
 	change := func(r *role.Role, at time.Duration, edit func(*role.Role)) *role.Role {
 		next := r.Clone()
 		edit(next)
-		next.Succeed(r, now.Add(at))
+		next.InheritRefresh(r, now.Add(at))
 		return next
 	}
 	told := func(r *role.Role, at time.Duration, want time.Duration) {
 		t.Helper()
-		if got := r.RefreshTold(now.Add(at)); got != want {
+		if got := r.LongestRefresh(now.Add(at)); got != want {
 			t.Errorf("after %s clients may sleep for %s, want %s", at, got, want)
 		}
 	}
@@ -242,8 +242,8 @@ func TestARoleRemembersWhatClientsWereTold(t *testing.T) {
 	told(shorter, 63*time.Minute, 2*time.Minute)
 	// A change that does not affect waiting clients is not remembered, and does not replace
 	// what is.
-	if same := change(r, 0, func(r *role.Role) { r.OverlapPeriod = 30 * time.Hour }); !same.RefreshFormerUntil.IsZero() {
-		t.Errorf("a longer overlap is remembered until %s", same.RefreshFormerUntil)
+	if same := change(r, 0, func(r *role.Role) { r.OverlapPeriod = 30 * time.Hour }); !same.PreviousRefreshUntil.IsZero() {
+		t.Errorf("a longer overlap is remembered until %s", same.PreviousRefreshUntil)
 	}
 	told(change(short, time.Minute, func(r *role.Role) { r.OverlapPeriod = 30 * time.Hour }), 2*time.Minute, time.Hour)
 }
