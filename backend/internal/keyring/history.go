@@ -131,5 +131,5 @@ func (k *Key) HasBacklog() bool {
 // dropped.
 func (k *Key) hasOnlyCopy(e *Event) bool {
 	i := k.index(e.Version)
-	return e.Type == EventVersionActivated && i >= 0 && len(k.Versions[i].Handover) > 0
+	return e.Type == EventVersionActivated && i >= 0 && len(k.Versions[i].SealedForClaim) > 0
 }

@@ -72,13 +72,13 @@ func (k *Key) Trim(awaited bool) {
 	k.fit()
 }
 
-// forgetUnqueued removes all unqueued events from k, and with them each Handover, which only its event
-// can deliver. A pending version keeps its Handover: its event is still to come.
+// forgetUnqueued removes all unqueued events from k, and with them each SealedForClaim, which only its event
+// can deliver. A pending version keeps its SealedForClaim: its event is still to come.
 func (k *Key) forgetUnqueued() {
 	k.Unqueued, k.UnqueuedDropped = nil, 0
 	for i := range k.Versions {
 		if v := &k.Versions[i]; v.State != StatePending {
-			v.Handover = nil
+			v.SealedForClaim = nil
 		}
 	}
 }
@@ -155,7 +155,7 @@ func (e *Event) size() int {
 }
 
 func (v *Version) size() int {
-	return versionOverhead + (len(v.Sealed)+len(v.Handover))*4/3 + textSize(v.PlannedScopes) + textSize(v.OverlapScopes) +
+	return versionOverhead + (len(v.Sealed)+len(v.SealedForClaim))*4/3 + textSize(v.PlannedScopes) + textSize(v.OverlapScopes) +
 		textSize([]string{v.Reason, v.Incident, v.CreatedBy, v.CreatedByID}) + textSize(v.HandedTo) + 4*len(v.ExchangedFor) + extraSize(v.Extra)
 }
 

@@ -95,7 +95,7 @@ func (k *Key) Remember(c Cause, before *Key, r Request) *Key {
 		v, _ := n.Version(r.Version)
 		isNew := before == nil || r.Version > before.Latest()
 		r.ID, r.Attempt, r.Parameters, r.Caller = "", c.Request, "", ""
-		r.Unkept = isNew && r.Version > 0 && !v.Imported && len(v.Sealed)+len(v.Handover) == 0
+		r.Unkept = isNew && r.Version > 0 && !v.Imported && len(v.Sealed)+len(v.SealedForClaim) == 0
 		n.Attempts = slices.DeleteFunc(n.Attempts, func(old Request) bool { return !r.Time.Before(old.Time.Add(AttemptLife)) })
 		n.Attempts = append(n.Attempts, r)
 		n.Attempts = slices.Delete(n.Attempts, 0, max(0, len(n.Attempts)-AttemptLimit))

@@ -201,7 +201,7 @@ func (v *Version) dropPlan() {
 func (k *Key) append(c Cause, m Material) int {
 	number := k.Latest() + 1
 	k.Versions = append(k.Versions, Version{
-		Number: number, State: StatePending, Digest: m.Digest, Sealed: m.Sealed, Handover: m.Handover, CreatedTime: c.Now,
+		Number: number, State: StatePending, Digest: m.Digest, Sealed: m.Sealed, SealedForClaim: m.SealedForClaim, CreatedTime: c.Now,
 		CreatedBy: c.Actor, CreatedByID: cmp.Or(c.EntityID, c.Accessor),
 	})
 	k.Record(c, EventVersionCreated, number, "")

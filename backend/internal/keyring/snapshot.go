@@ -25,7 +25,7 @@ func (k *Key) Exported() *Key {
 	e := k.Clone()
 	e.Requests, e.Attempts, e.Jobs, e.Unqueued, e.Confirmations, e.Cleanup, e.History, e.DueMinute = nil, nil, nil, nil, nil, nil, nil, 0
 	for i := range e.Versions {
-		e.Versions[i].Sealed, e.Versions[i].Handover = nil, nil
+		e.Versions[i].Sealed, e.Versions[i].SealedForClaim = nil, nil
 	}
 	redeemed := false
 	for i, event := range slices.Backward(k.History) { // the last event, after the last redemption of a code
@@ -227,7 +227,7 @@ func (m *merge) adopt(w Version) {
 	k := m.k
 	v := k.at(m.numbers[w.Number])
 	was := *v
-	w.Number, w.SupersededBy, w.Sealed, w.Handover = v.Number, m.numbers[w.SupersededBy], v.Sealed, v.Handover
+	w.Number, w.SupersededBy, w.Sealed, w.SealedForClaim = v.Number, m.numbers[w.SupersededBy], v.Sealed, v.SealedForClaim
 	if w.State == StateRetiring && w.SupersededBy == 0 {
 		w.SupersededBy = was.SupersededBy
 	}
@@ -238,7 +238,7 @@ func (m *merge) adopt(w Version) {
 		}
 	}
 	if w.ExchangedFor = exchanged; w.State.Ended() && !w.RestorableAt(m.c.Now) {
-		w.Sealed, w.Handover = nil, nil
+		w.Sealed, w.SealedForClaim = nil, nil
 	}
 	*v = w
 	if v.State.Ended() && was.State != StateUnknown {

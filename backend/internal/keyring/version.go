@@ -18,9 +18,9 @@ type Material struct {
 	// Sealed is the encrypted token, nil where no plaintext is kept. This
 	// package never looks inside it.
 	Sealed []byte
-	// Handover is the encrypted token if Sealed is nil but a webhook can deliver a claim code
+	// SealedForClaim is the encrypted token if Sealed is nil but a webhook can deliver a claim code
 	// for it. It is deleted as soon as the outbox has it.
-	Handover []byte
+	SealedForClaim []byte
 	// ExpireTime is the end of a token that is imported in addition to another one, zero for none.
 	ExpireTime time.Time
 }
@@ -32,11 +32,11 @@ type Version struct {
 	State  State        `json:"state"`
 	Digest token.Digest `json:"digest"`
 	Sealed []byte       `json:"sealed,omitempty"`
-	// Handover is the encrypted token of a version whose plaintext is not kept. It is there
+	// SealedForClaim is the encrypted token of a version whose plaintext is not kept. It is there
 	// while the version is pending, and until the outbox has its version.activated event, from
 	// which the client gets a claim code. Apart from that only the repetition of a lost answer
 	// reads it: for static-creds and rollbacks there is no plaintext.
-	Handover []byte `json:"handover,omitempty"`
+	SealedForClaim []byte `json:"handover,omitempty"`
 	// Imported is set if the token was made elsewhere. It has no key id in it, and is found by
 	// its digest.
 	Imported bool `json:"imported,omitempty"`
@@ -208,7 +208,7 @@ func (v *Version) retire(at time.Time, reason string) {
 	if v.AcceptedUntil.IsZero() || v.AcceptedUntil.After(at) {
 		v.AcceptedUntil = at
 	}
-	v.RestorableUntil, v.Handover = time.Time{}, nil
+	v.RestorableUntil, v.SealedForClaim = time.Time{}, nil
 	if v.RollbackWindow > 0 && !v.ExpiredAt(at) {
 		v.RestorableUntil = clock.NoLater(at.Add(v.RollbackWindow), v.ExpireTime)
 	} else {
@@ -248,7 +248,7 @@ func (v *Version) end(state State, at time.Time, reason string) {
 	}
 	v.State = state
 	v.Reason = reason
-	v.Sealed, v.Handover = nil, nil
+	v.Sealed, v.SealedForClaim = nil, nil
 	v.RestorableUntil = time.Time{}
 	if v.AcceptedUntil.After(at) {
 		v.AcceptedUntil = at

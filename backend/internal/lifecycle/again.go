@@ -29,8 +29,8 @@ func (kp *Keeper) madeBefore(k *keyring.Key, r *role.Role, earlier keyring.Reque
 	v, kept := k.Version(earlier.Version)
 	switch {
 	case !kept:
-	case lost && len(v.Handover) > 0:
-		result.Token, err = kp.Store.Unseal(k.ID, v.Number, v.Handover)
+	case lost && len(v.SealedForClaim) > 0:
+		result.Token, err = kp.Store.Unseal(k.ID, v.Number, v.SealedForClaim)
 	case len(v.Sealed) == 0 && earlier.Unkept && v.AcceptedAt(k.Now(now)):
 		if result.Token, err = token.New(kp.Rand, r.Format(), k.ID); err != nil {
 			return k, result, fmt.Errorf("make a token: %w", err)

@@ -29,7 +29,7 @@ const (
 // request alone: it is not stored, and nobody can claim it.
 func onlyInAnswer(k *keyring.Key, r *role.Role) bool {
 	v, _ := k.Version(k.Latest())
-	return !r.Retrievable && len(v.Handover)+len(v.Sealed) == 0
+	return !r.Retrievable && len(v.SealedForClaim)+len(v.Sealed) == 0
 }
 
 // claimable reports whether a new version of k can be claimed. why is empty, or says why that
@@ -72,13 +72,13 @@ func (kp *Keeper) waitForClaims(ctx context.Context, k *keyring.Key, r *role.Rol
 // to claim it any more. In all other cases it returns k itself.
 func KeepPlaintext(k *keyring.Key, r *role.Role) *keyring.Key {
 	pending, ok := k.Pending()
-	if !ok || !r.Retrievable || len(pending.Handover) == 0 || len(pending.Sealed) > 0 {
+	if !ok || !r.Retrievable || len(pending.SealedForClaim) == 0 || len(pending.Sealed) > 0 {
 		return k
 	}
 	next := k.Clone()
 	for i := range next.Versions {
 		if v := &next.Versions[i]; v.Number == pending.Number {
-			v.Sealed, v.Handover = v.Handover, nil // encrypted alike
+			v.Sealed, v.SealedForClaim = v.SealedForClaim, nil // encrypted alike
 		}
 	}
 	return next
@@ -88,7 +88,7 @@ func KeepPlaintext(k *keyring.Key, r *role.Role) *keyring.Key {
 // somebody could, or if the version need not be claimed.
 func (kp *Keeper) Unclaimable(ctx context.Context, k *keyring.Key) string {
 	pending, ok := k.Pending()
-	if !ok || len(pending.Handover) == 0 {
+	if !ok || len(pending.SealedForClaim) == 0 {
 		return ""
 	}
 	_, why, err := kp.claimable(ctx, k)
@@ -113,7 +113,7 @@ func (kp *Keeper) nobodyClaims(ctx context.Context, k *keyring.Key) (why string,
 // read: with that version the client may have a key, and without it has none. The error is that
 // of ctx.
 func (kp *Keeper) nobodyGets(ctx context.Context, k *keyring.Key, pending keyring.Version) (why string, err error) {
-	if len(pending.Handover) == 0 || !pending.FirstReadTime.IsZero() || !pending.FirstUsedTime.IsZero() {
+	if len(pending.SealedForClaim) == 0 || !pending.FirstReadTime.IsZero() || !pending.FirstUsedTime.IsZero() {
 		return "", nil
 	}
 	if why, err = kp.nobodyClaims(ctx, k); err != nil {
@@ -129,7 +129,7 @@ func (kp *Keeper) nobodyGets(ctx context.Context, k *keyring.Key, pending keyrin
 func (kp *Keeper) replaceUnclaimed(ctx context.Context, before, after *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
 	pending, waited := before.Pending()
 	active, ok := after.Active()
-	if !waited || !ok || active.Number != pending.Number || len(pending.Handover) == 0 || len(active.Sealed) > 0 || !r.Rotates(after, now) {
+	if !waited || !ok || active.Number != pending.Number || len(pending.SealedForClaim) == 0 || len(active.Sealed) > 0 || !r.Rotates(after, now) {
 		return after, nil
 	}
 	can, _, err := kp.claimable(ctx, after)
@@ -149,7 +149,7 @@ func (kp *Keeper) replaceUnclaimed(ctx context.Context, before, after *keyring.K
 // version does not wait: the promotion then ends no version that a client has.
 func (kp *Keeper) holdPromotion(ctx context.Context, k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
 	pending, ok := k.Pending()
-	if _, active := k.Active(); !ok || !active || len(pending.Handover) == 0 || pending.PromoteAt.After(cause.Now) || k.ClosedBy(cause.Now, r.Policy()) != nil {
+	if _, active := k.Active(); !ok || !active || len(pending.SealedForClaim) == 0 || pending.PromoteAt.After(cause.Now) || k.ClosedBy(cause.Now, r.Policy()) != nil {
 		return k, nil
 	}
 	_, why, err := kp.claimable(ctx, k)

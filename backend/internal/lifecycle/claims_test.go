@@ -238,7 +238,7 @@ func TestNoHandoverIsPlaintext(t *testing.T) {
 	o.fails = errors.New("outbox is down")
 	overrides := lifecycle.RotateOverrides{RequestID: "once"}
 	w.rotate(id, overrides)
-	if v, _ := w.key(id).Version(2); len(v.Handover) == 0 || len(v.Sealed) != 0 {
+	if v, _ := w.key(id).Version(2); len(v.SealedForClaim) == 0 || len(v.Sealed) != 0 {
 		t.Fatal("version 2 is not to be handed over")
 	}
 	if again := w.rotate(id, overrides); again.Token != "" || again.Version != 2 {
@@ -276,7 +276,7 @@ func TestNothingIsKeptForNobody(t *testing.T) {
 	if result := w.rotate(id, lifecycle.RotateOverrides{}); result.Token == "" {
 		t.Error("a rotation by hand answers no key")
 	}
-	if v, _ := w.key(id).Version(2); len(v.Handover) != 0 || len(v.Sealed) != 0 {
+	if v, _ := w.key(id).Version(2); len(v.SealedForClaim) != 0 || len(v.Sealed) != 0 {
 		t.Error("the key is kept all the same")
 	}
 	var refusal *keyring.RuleError
@@ -291,7 +291,7 @@ func TestNothingIsKeptForNobody(t *testing.T) {
 	w.handed(o, id, 3)
 	// A leased key is answered to the holder of the lease.
 	leased := w.create(lifecycle.Spec{Lease: &keyring.Lease{EntityID: "e"}, ExpireTime: w.clock.Now().Add(time.Hour)})
-	if v, _ := leased.Key.Version(1); len(v.Handover) != 0 || leased.Token == "" {
+	if v, _ := leased.Key.Version(1); len(v.SealedForClaim) != 0 || leased.Token == "" {
 		t.Error("a leased key is to be handed over")
 	}
 }
@@ -306,7 +306,7 @@ func TestARetrievableRoleAsksNobody(t *testing.T) {
 	id := w.create(lifecycle.Spec{Name: "client"}).Key.ID
 	w.run(24*time.Hour+10*time.Minute, nil)
 	w.expectStates(id, "1 retiring, 2 active")
-	if v, _ := w.key(id).Version(2); len(v.Handover) != 0 || len(v.Sealed) == 0 {
+	if v, _ := w.key(id).Version(2); len(v.SealedForClaim) != 0 || len(v.Sealed) == 0 {
 		t.Error("the key is not kept")
 	}
 }

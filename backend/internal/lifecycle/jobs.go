@@ -118,7 +118,7 @@ func (kp *Keeper) mintSuccessor(ctx context.Context, k *keyring.Key, r *role.Rol
 	if err != nil {
 		return nil, "", err
 	}
-	if len(material.Sealed)+len(material.Handover) > 0 {
+	if len(material.Sealed)+len(material.SealedForClaim) > 0 {
 		return &material, "", nil
 	}
 	why, err := kp.nobodyClaims(ctx, k)

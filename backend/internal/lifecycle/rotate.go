@@ -153,7 +153,7 @@ func (kp *Keeper) Mint(ctx context.Context, r *role.Role, k *keyring.Key) (strin
 		if can, _, err := kp.claimable(ctx, k); !can || err != nil {
 			return made, m, nil
 		}
-		hand = &m.Handover
+		hand = &m.SealedForClaim
 	}
 	if *hand, err = kp.Store.Seal(k.ID, k.Latest()+1, made); err != nil {
 		return "", m, err

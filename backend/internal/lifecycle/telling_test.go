@@ -50,11 +50,11 @@ func (o *outbox) Copy(_ context.Context, k *keyring.Key, events []keyring.Event)
 	}
 	o.dropped += k.UnqueuedDropped
 	for _, e := range events {
-		if v, ok := k.Version(e.Version); ok && e.Type == keyring.EventVersionActivated && len(v.Handover) > 0 {
+		if v, ok := k.Version(e.Version); ok && e.Type == keyring.EventVersionActivated && len(v.SealedForClaim) > 0 {
 			if o.offered == nil {
 				o.offered = map[int][]byte{}
 			}
-			o.offered[e.Version] = v.Handover
+			o.offered[e.Version] = v.SealedForClaim
 		}
 		if !slices.ContainsFunc(o.told, func(t keyring.Event) bool { return t.Seq == e.Seq }) {
 			o.told = append(o.told, e)

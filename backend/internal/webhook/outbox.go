@@ -81,8 +81,8 @@ func webhookEvent(k *keyring.Key, e keyring.Event) Event {
 		}
 	}
 	// A leased key is in the answer to the client that asked for it, and nobody else is to have it.
-	if e.Type == keyring.EventVersionActivated && !k.Leased() && len(v.Sealed)+len(v.Handover) > 0 {
-		event.Claim = &claim.Offer{Version: v.Number, Overlap: overlapLeft(k, v.Number), Sealed: v.Handover}
+	if e.Type == keyring.EventVersionActivated && !k.Leased() && len(v.Sealed)+len(v.SealedForClaim) > 0 {
+		event.Claim = &claim.Offer{Version: v.Number, Overlap: overlapLeft(k, v.Number), Sealed: v.SealedForClaim}
 	}
 	return event
 }
