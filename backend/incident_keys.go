@@ -55,8 +55,8 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 	key := response.AffectedKey{KeyID: t.KeyID, Name: k.Name, Role: k.Role, Deleted: !k.Deleted.IsZero()}
 	m, marked := k.FindJob(i.UID)
 	switch {
-	case m.Unread != "" && k.Latest() < m.Version: // Version is the number that the next one will have
-		key.NoSuccessor = m.Unread
+	case m.NoSuccessor != "" && k.Latest() < m.Version: // Version is the number that the next one will have
+		key.NoSuccessor = m.NoSuccessor
 	case m.Version > 0:
 		key.Successor = m.Version
 	}

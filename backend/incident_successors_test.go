@@ -24,13 +24,13 @@ func leftWithout(t *testing.T) *mount {
 	m.role(object{"retrievable": false})
 	m.key("acme", nil)
 	m.key("beta", nil)
-	m.wantUnmade("opened", m.write("incidents/i", object{"keys": "acme,beta", "mode": "replace"}), 0, "acme", "beta")
+	m.wantMissingSuccessors("opened", m.write("incidents/i", object{"keys": "acme,beta", "mode": "replace"}), 0, "acme", "beta")
 	return m
 }
 
-// wantUnmade checks which keys still have no successor, and how many have got one, by what an
+// wantMissingSuccessors checks which keys still have no successor, and how many have got one, by what an
 // incident answers.
-func (m *mount) wantUnmade(when string, i object, made int, names ...string) {
+func (m *mount) wantMissingSuccessors(when string, i object, made int, names ...string) {
 	m.t.Helper()
 	var described []string
 	for _, f := range list(m.t, i["failures"]) {
@@ -65,20 +65,20 @@ func TestAnIncidentNoticesARotationByHand(t *testing.T) {
 			}
 			m.rotate("acme", nil)
 			next()
-			m.wantUnmade("after a rotation", m.read("incidents/i"), 1, "beta")
+			m.wantMissingSuccessors("after a rotation", m.read("incidents/i"), 1, "beta")
 			if why := evidenceOfItem(t, m.read("incidents/i"), "told"); !strings.Contains(why, "0 of 2 holders") {
 				t.Errorf("nobody has given the key to its client, and the evidence is %q", why)
 			}
 			m.rotate("acme", nil)
 			next()
-			m.wantUnmade("after a second one", m.read("incidents/i"), 1, "beta")
+			m.wantMissingSuccessors("after a second one", m.read("incidents/i"), 1, "beta")
 			m.rotate("beta", nil)
 			next()
 			if err := m.engineNow().incidents.Sweep(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			m.wantUnmade("after a tick", m.write("incidents/i", object{"action": "note", "reason": "x"}), 2)
-			m.wantUnmade("resumed all the same", m.write("incidents/i", object{"action": "resume"}), 2)
+			m.wantMissingSuccessors("after a tick", m.write("incidents/i", object{"action": "note", "reason": "x"}), 2)
+			m.wantMissingSuccessors("resumed all the same", m.write("incidents/i", object{"action": "resume"}), 2)
 		})
 	}
 }
@@ -89,7 +89,7 @@ func TestAClosedIncidentHasCountedTheLastRotation(t *testing.T) {
 	t.Parallel()
 	m := leftWithout(t)
 	m.rotate("acme", nil)
-	m.wantUnmade("closed", m.write("incidents/i", object{"action": "close", "force": true, "reason": "a drill"}), 1, "beta")
+	m.wantMissingSuccessors("closed", m.write("incidents/i", object{"action": "close", "force": true, "reason": "a drill"}), 1, "beta")
 }
 
 // TestADeletedKeyNeedsNoSuccessor checks that an incident asks nobody to rotate a key that was
@@ -98,10 +98,10 @@ func TestADeletedKeyNeedsNoSuccessor(t *testing.T) {
 	t.Parallel()
 	m := leftWithout(t)
 	m.remove("keys/acme")
-	m.wantUnmade("after a deletion", m.read("incidents/i"), 0, "beta")
-	m.wantUnmade("resumed", m.write("incidents/i", object{"action": "resume"}), 0, "beta")
+	m.wantMissingSuccessors("after a deletion", m.read("incidents/i"), 0, "beta")
+	m.wantMissingSuccessors("resumed", m.write("incidents/i", object{"action": "resume"}), 0, "beta")
 	m.rotate("beta", nil)
-	m.wantUnmade("after a rotation", m.read("incidents/i"), 1)
+	m.wantMissingSuccessors("after a rotation", m.read("incidents/i"), 1)
 }
 
 // TestANoteFromABitmapIsTakenOver checks that an incident which commit 433cc90 has stored still knows
@@ -207,9 +207,9 @@ func TestARotationThatFailsIsNoSuccessor(t *testing.T) {
 		t.Fatalf("a rotation that storage fails is answered %v", a)
 	}
 	storage.Heal()
-	m.wantUnmade("after a rotation that has failed", m.read("incidents/i"), 0, "acme")
+	m.wantMissingSuccessors("after a rotation that has failed", m.read("incidents/i"), 0, "acme")
 	m.rotate("acme", nil)
-	m.wantUnmade("after the next one", m.read("incidents/i"), 1)
+	m.wantMissingSuccessors("after the next one", m.read("incidents/i"), 1)
 }
 
 // TestEachKeyWithoutASuccessorIsNamedInTime checks that somebody who rotates the keys that an incident names

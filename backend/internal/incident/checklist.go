@@ -254,8 +254,8 @@ func (i *Incident) clients(n int, one, many string, waits func(Holder) bool) (bo
 	if len(waiting) > 0 {
 		evidence += "; waiting for " + names(waiting, all-n)
 	}
-	if i.Counts.Unmade > 0 {
-		evidence += fmt.Sprintf("; %s had to be left without a new one, see failures", count(i.Counts.Unmade, "key"))
+	if i.Counts.MissingSuccessors > 0 {
+		evidence += fmt.Sprintf("; %s had to be left without a new one, see failures", count(i.Counts.MissingSuccessors, "key"))
 	}
 	return false, evidence
 }

@@ -123,10 +123,10 @@ func TestAnEntryStaysSmall(t *testing.T) {
 		i.Reason, i.Reference, i.CloseNote, i.Source, i.URL = strings.Repeat(typed, 128), strings.Repeat(typed, 128), strings.Repeat(typed, 128), strings.Repeat(typed, 128), strings.Repeat("&", 512)
 		i.Holders = nil
 		for range maxHolders {
-			i.Holders = append(i.Holders, Holder{KeyID: long, Name: long, Told: true, Unmade: long})
+			i.Holders = append(i.Holders, Holder{KeyID: long, Name: long, Told: true, NoSuccessor: long})
 		}
 		for range 2 * maxFailures {
-			i.Work.fail(Failure{Key: long, Error: strings.Repeat(typed, 4096), Unmade: true})
+			i.Work.fail(Failure{Key: long, Error: strings.Repeat(typed, 4096), NoSuccessor: true})
 		}
 		for n := range 500 {
 			i.Timeline.Add(t0.Add(time.Duration(n)*time.Minute), long, strings.Repeat(typed, 4096))

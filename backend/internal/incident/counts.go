@@ -19,15 +19,15 @@ type Counts struct {
 	// Accepted is the number of keys with an affected version that has not ended.
 	Accepted int `json:"accepted,omitempty"`
 	// Clients is the number of clients who need a key that is safe after the leak. For Made of them
-	// the incident has led to a new version. For Unmade somebody still has to make it, because nobody
+	// the incident has led to a new version. For MissingSuccessors somebody still has to make it, because nobody
 	// could have read it. Told have got their key, or a person has told them of it, and Adopted use it.
 	// Noted are those of Told who have not fetched their key.
-	Clients int `json:"clients,omitempty"`
-	Made    int `json:"made,omitempty"`
-	Unmade  int `json:"unmade,omitempty"`
-	Told    int `json:"told,omitempty"`
-	Noted   int `json:"noted,omitempty"`
-	Adopted int `json:"adopted,omitempty"`
+	Clients           int `json:"clients,omitempty"`
+	Made              int `json:"made,omitempty"`
+	MissingSuccessors int `json:"unmade,omitempty"`
+	Told              int `json:"told,omitempty"`
+	Noted             int `json:"noted,omitempty"`
+	Adopted           int `json:"adopted,omitempty"`
 	// Secondary is the number of those keys whose new version has begun the overlap of secondary imported
 	// ones, see Key.Secondary.
 	Secondary int `json:"secondary,omitempty"`
@@ -66,13 +66,13 @@ func progressOf(k *keyring.Key, uid string) (s progress) {
 	needs := max(m.Needs, m.Version)
 	_, active := k.Active()
 	_, pending := k.Pending()
-	unmade := m.Unread != "" && k.Latest() < needs
+	unmade := m.NoSuccessor != "" && k.Latest() < needs
 	if needs == 0 || !k.Deleted.IsZero() || !unmade && (k.ExpiredAt(k.Recorded) || !active && !pending) {
 		return s // no client waits for a key
 	}
 	s.Clients = 1
 	if unmade {
-		s.Unmade = 1
+		s.MissingSuccessors = 1
 		return s
 	}
 	s.Made = min(1, m.Version)
@@ -131,7 +131,7 @@ func (s *progress) replace(before, after *progress) {
 	s.Accepted += after.Accepted - before.Accepted
 	s.Clients += after.Clients - before.Clients
 	s.Made += after.Made - before.Made
-	s.Unmade += after.Unmade - before.Unmade
+	s.MissingSuccessors += after.MissingSuccessors - before.MissingSuccessors
 	s.Told += after.Told - before.Told
 	s.Noted += after.Noted - before.Noted
 	s.Adopted += after.Adopted - before.Adopted
@@ -242,11 +242,11 @@ func (all *liveIncidents) listsFew(uid string) bool {
 		if !h.Told {
 			untold++
 		}
-		if h.Unmade != "" {
+		if h.NoSuccessor != "" {
 			unmade++
 		}
 	}
-	return len(t.holders) < min(maxNamed, t.Clients-t.Adopted) || untold < min(maxNamed, t.Clients-t.Told) || unmade < min(maxFailures, t.Unmade)
+	return len(t.holders) < min(maxNamed, t.Clients-t.Adopted) || untold < min(maxNamed, t.Clients-t.Told) || unmade < min(maxFailures, t.MissingSuccessors)
 }
 
 // place returns the part of the role's members, or of the targets, that has the key.
@@ -279,8 +279,8 @@ func (t *liveIncident) count(keyID string, k *keyring.Key, uid string, before, a
 	if k != nil {
 		h.Name = k.NameOrID()
 		m, _ := k.FindJob(uid)
-		if after.Unmade > 0 {
-			h.Unmade = shorten(m.Unread, maxFault)
+		if after.MissingSuccessors > 0 {
+			h.NoSuccessor = shorten(m.NoSuccessor, maxFault)
 		}
 		if after.Noted > 0 {
 			h.Noted, h.ToldBy, h.ToldTime = true, shorten(m.ToldBy, maxActor), m.ToldTime
@@ -291,7 +291,7 @@ func (t *liveIncident) count(keyID string, k *keyring.Key, uid string, before, a
 		return
 	}
 	if at < 0 {
-		at = slices.IndexFunc(t.holders, func(o Holder) bool { return o.Told && !h.Told || o.Unmade == "" && h.Unmade != "" })
+		at = slices.IndexFunc(t.holders, func(o Holder) bool { return o.Told && !h.Told || o.NoSuccessor == "" && h.NoSuccessor != "" })
 	}
 	if at >= 0 {
 		t.holders[at] = h
@@ -360,11 +360,11 @@ func (r *Records) current(i *Incident) *Incident {
 	}
 	now.AsOf, now.ToldTime, now.AdoptedTime, now.Holders = r.store.Now(), t.told, t.adopted, slices.Clone(t.holders)
 	now.Counts, now.Work.Ends, now.Work.Changed, now.SecondaryEnds = t.Counts, t.end(), t.changed, t.secondary
-	now.CountsMade, now.UnmadeKnown = false, false
-	now.Work.Failures = slices.DeleteFunc(slices.Clone(i.Work.Failures), func(f Failure) bool { return f.Unmade })
+	now.CountsMade, now.MissingSuccessorsKnown = false, false
+	now.Work.Failures = slices.DeleteFunc(slices.Clone(i.Work.Failures), func(f Failure) bool { return f.NoSuccessor })
 	for _, h := range t.holders {
-		if h.Unmade != "" {
-			now.Work.fail(Failure{Key: h.Name, Error: h.Unmade, Unmade: true})
+		if h.NoSuccessor != "" {
+			now.Work.fail(Failure{Key: h.Name, Error: h.NoSuccessor, NoSuccessor: true})
 		}
 	}
 	return &now

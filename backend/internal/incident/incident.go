@@ -126,11 +126,11 @@ type Incident struct {
 	AdoptedTime time.Time `json:"adopted_time,omitzero"`
 	// SecondaryEnds is when the last overlap of Counts.Secondary ends.
 	SecondaryEnds time.Time `json:"secondary_ends,omitzero"`
-	// CountsMade and UnmadeKnown say that bitmaps have what commit 433cc90 has counted. They are
+	// CountsMade and MissingSuccessorsKnown say that bitmaps have what commit 433cc90 has counted. They are
 	// unset once the keys were counted. That commit would otherwise miss the bitmaps after a
 	// downgrade, and take the incident for completed.
-	CountsMade  bool `json:"counts_made,omitempty"`
-	UnmadeKnown bool `json:"unmade_known,omitempty"`
+	CountsMade             bool `json:"counts_made,omitempty"`
+	MissingSuccessorsKnown bool `json:"unmade_known,omitempty"`
 	// Holders are clients who do not use their new key yet, maxHolders at most.
 	Holders []Holder `json:"holders,omitempty"`
 	Tried   Tried    `json:"tried,omitzero"`
@@ -159,12 +159,12 @@ type Work struct {
 	Done     int `json:"done,omitempty"`
 	Versions int `json:"versions,omitempty"`
 	Unended  int `json:"unended,omitempty"`
-	// The next fields have Counts.Clients, Counts.Unmade and Failed for commit 433cc90, which has kept
+	// The next fields have Counts.Clients, Counts.MissingSuccessors and Failed for commit 433cc90, which has kept
 	// Counts only here. Lost is how many keys it had counted as these, and that were deleted since.
-	OldClients int `json:"successors,omitempty"`
-	OldUnmade  int `json:"unmade,omitempty"`
-	OldFailed  int `json:"failed,omitempty"`
-	Lost       int `json:"lost,omitempty"`
+	OldClients           int `json:"successors,omitempty"`
+	OldMissingSuccessors int `json:"unmade,omitempty"`
+	OldFailed            int `json:"failed,omitempty"`
+	Lost                 int `json:"lost,omitempty"`
 	// Complete is set if the work goes through the keys again after it has ended all leaked
 	// versions. A key without the UID of the incident was then made since.
 	Complete bool `json:"complete,omitempty"`
@@ -184,23 +184,23 @@ type cursor struct {
 }
 
 // Failed returns how many keys need somebody: they could not be changed, or have no new version.
-func (i *Incident) Failed() int { return i.Work.Unended + i.Counts.Unmade }
+func (i *Incident) Failed() int { return i.Work.Unended + i.Counts.MissingSuccessors }
 
-// Failure says why a key could not be done. Unmade is set if it has ended, and somebody has to
+// Failure says why a key could not be done. NoSuccessor is set if it has ended, and somebody has to
 // make its new version.
 type Failure struct {
-	Key    string `json:"key"`
-	Error  string `json:"error"`
-	Unmade bool   `json:"unmade,omitempty"`
+	Key         string `json:"key"`
+	Error       string `json:"error"`
+	NoSuccessor bool   `json:"unmade,omitempty"`
 }
 
-// Holder is a client whose new key is not in use yet. Unmade is why somebody has to make it. Noted is set
+// Holder is a client whose new key is not in use yet. NoSuccessor is why somebody has to make it. Noted is set
 // if the client has not fetched it, but was told of it by ToldBy at ToldTime, as far as that is known.
 type Holder struct {
-	KeyID  string `json:"key_id,omitempty"`
-	Name   string `json:"name"`
-	Told   bool   `json:"told,omitempty"`
-	Unmade string `json:"unmade,omitempty"`
+	KeyID       string `json:"key_id,omitempty"`
+	Name        string `json:"name"`
+	Told        bool   `json:"told,omitempty"`
+	NoSuccessor string `json:"unmade,omitempty"`
 
 	Noted    bool      `json:"noted,omitempty"`
 	ToldBy   string    `json:"told_by,omitempty"`
@@ -244,7 +244,7 @@ func (i *Incident) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	if w := &i.Work; i.AsOf.IsZero() {
-		i.Counts = Counts{Clients: w.OldClients, Unmade: w.OldUnmade, Made: max(0, w.OldClients-w.OldUnmade-w.Lost)}
+		i.Counts = Counts{Clients: w.OldClients, MissingSuccessors: w.OldMissingSuccessors, Made: max(0, w.OldClients-w.OldMissingSuccessors-w.Lost)}
 	}
 	if i.ID == "" || IDOf(i.UID) != i.ID || !slices.Contains(Modes, i.Mode) {
 		return errors.New("the incident does not say what it is about")
@@ -256,7 +256,7 @@ func (i *Incident) UnmarshalJSON(data []byte) error {
 // people have written has to be escaped, it drops lines of the timeline, and then descriptions
 // of holders and failures.
 func (i *Incident) encode() (json.RawMessage, error) {
-	i.Work.OldClients, i.Work.OldUnmade, i.Work.OldFailed = i.Counts.Clients, i.Counts.Unmade, i.Failed()
+	i.Work.OldClients, i.Work.OldMissingSuccessors, i.Work.OldFailed = i.Counts.Clients, i.Counts.MissingSuccessors, i.Failed()
 	for {
 		data, err := json.Marshal(i)
 		switch {

@@ -29,9 +29,9 @@ type AppliedJob struct {
 	// that it ended. If Unread is set, it is the number of the next version, which somebody
 	// still has to make. It is 0 if there is to be no successor.
 	Version int `json:"version,omitempty"`
-	// Unread is why an incident that was to make a successor has made none: nobody could have
+	// NoSuccessor is why an incident that was to make a successor has made none: nobody could have
 	// read it.
-	Unread string `json:"unread,omitempty"`
+	NoSuccessor string `json:"unread,omitempty"`
 	// ToldVersion is the version of which a person has told the client, as that person has noted. It
 	// does not mean that the client has fetched it. ToldBy and ToldTime are who has noted it and when,
 	// and empty if only a bitmap of commit 433cc90 has the note.

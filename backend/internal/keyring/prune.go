@@ -145,7 +145,7 @@ func (k *Key) size() int {
 	}
 	for i := range k.Jobs {
 		const number = 8 // bytes of one, with a comma
-		n += requestOverhead + number*len(k.Jobs[i].Versions) + textSize([]string{k.Jobs[i].ID, k.Jobs[i].Unread, k.Jobs[i].ToldBy}) + extraSize(k.Jobs[i].Extra)
+		n += requestOverhead + number*len(k.Jobs[i].Versions) + textSize([]string{k.Jobs[i].ID, k.Jobs[i].NoSuccessor, k.Jobs[i].ToldBy}) + extraSize(k.Jobs[i].Extra)
 	}
 	return n + extraSize(k.Extra)
 }

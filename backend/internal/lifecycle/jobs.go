@@ -73,13 +73,13 @@ func (kp *Keeper) AfterLeak(
 	m := keyring.AppliedJob{ID: leak.Incident}
 	if replace {
 		var err error
-		if leak.Successor, m.Unread, err = kp.mintSuccessor(ctx, kept, r, leak, now); err != nil {
+		if leak.Successor, m.NoSuccessor, err = kp.mintSuccessor(ctx, kept, r, leak, now); err != nil {
 			return nil, err
 		}
-		leak.EndPending = m.Unread != ""
+		leak.EndPending = m.NoSuccessor != ""
 	}
 	next, numbers := kept.EndLeaked(cause, r.Policy(), leak)
-	if next == kept && m.Unread == "" {
+	if next == kept && m.NoSuccessor == "" {
 		return k, nil
 	}
 	m.Retired, m.Versions = len(numbers), numbers
@@ -87,7 +87,7 @@ func (kp *Keeper) AfterLeak(
 	switch {
 	case ok && active.Incident == leak.Incident:
 		m.Version = active.Number
-	case m.Unread != "": // its client waits for the next version, whoever makes it
+	case m.NoSuccessor != "": // its client waits for the next version, whoever makes it
 		m.Version = next.Latest() + 1
 	}
 	if m.Needs = m.Version; m.Needs == 0 && replace && !k.Leased() {
