@@ -124,7 +124,7 @@ func (i *Incident) judge(item Item, now time.Time, verifiers []Verifier) (passed
 		return i.edge(now, verifiers)
 	case ItemTold:
 		one, many := "has its new key", "have their new key"
-		if i.Counts.Noted > 0 {
+		if i.Counts.ToldOnly > 0 {
 			by := i.toldBy()
 			one, many = "was told of its new key"+by, "have their new key, or were told of it"+by
 		}
@@ -265,7 +265,7 @@ func (i *Incident) toldBy() string {
 	var told []string
 	for _, h := range i.Holders {
 		switch {
-		case !h.Noted:
+		case !h.ToldOnly:
 		case h.ToldTime.IsZero():
 			told = append(told, h.Name+" at an unknown time")
 		default:
@@ -275,7 +275,7 @@ func (i *Incident) toldBy() string {
 	if len(told) == 0 {
 		return ""
 	}
-	return " (" + names(told, i.Counts.Noted) + ")"
+	return " (" + names(told, i.Counts.ToldOnly) + ")"
 }
 
 // quiet judges whether nobody has tried an affected version for the quiet period.

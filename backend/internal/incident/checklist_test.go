@@ -54,7 +54,7 @@ func TestChecklist(t *testing.T) {
 		"all have":                   {func(i *Incident) { i.Counts.Told = 2 }, 0, nil, ItemTold, Passed, "all 2 holders have their new key"},
 		"the only one does not":      {func(i *Incident) { i.Counts.Clients, i.Counts.Told, i.Holders = 1, 0, i.Holders[:1] }, 0, nil, ItemTold, Open, "0 of 1 holder has its new key; waiting for acme"},
 		"the only one has":           {func(i *Incident) { i.Counts.Clients = 1 }, 0, nil, ItemTold, Passed, "the holder has its new key"},
-		"nobody knows who told one":  {func(i *Incident) { i.Counts.Noted, i.Holders[1].Noted = 1, true }, 0, nil, ItemTold, Open, "1 of 2 holders was told of its new key (b at an unknown time); waiting for acme"},
+		"nobody knows who told one":  {func(i *Incident) { i.Counts.ToldOnly, i.Holders[1].ToldOnly = 1, true }, 0, nil, ItemTold, Open, "1 of 2 holders was told of its new key (b at an unknown time); waiting for acme"},
 		"none is in use":             {nil, 0, nil, ItemAdopted, Open, "0 of 2 holders use their new key; waiting for acme, b"},
 		"no successors":              {func(i *Incident) { i.Counts.Clients = 0 }, 0, nil, ItemAdopted, Passed, "no client waits for a key"},
 		"no successors wanted":       {func(i *Incident) { i.Mode, i.Counts.Clients = End, 0 }, 0, nil, ItemAdopted, Passed, "no successor was made"},

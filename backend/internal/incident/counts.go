@@ -21,12 +21,12 @@ type Counts struct {
 	// Clients is the number of clients who need a key that is safe after the leak. For Made of them
 	// the incident has led to a new version. For MissingSuccessors somebody still has to make it, because nobody
 	// could have read it. Told have got their key, or a person has told them of it, and Adopted use it.
-	// Noted are those of Told who have not fetched their key.
+	// ToldOnly are those of Told who have not fetched their key.
 	Clients           int `json:"clients,omitempty"`
 	Made              int `json:"made,omitempty"`
 	MissingSuccessors int `json:"unmade,omitempty"`
 	Told              int `json:"told,omitempty"`
-	Noted             int `json:"noted,omitempty"`
+	ToldOnly          int `json:"noted,omitempty"`
 	Adopted           int `json:"adopted,omitempty"`
 	// Secondary is the number of those keys whose new version has begun the overlap of secondary imported
 	// ones, see Key.Secondary.
@@ -94,9 +94,9 @@ func progressOf(k *keyring.Key, uid string) (s progress) {
 			s.Adopted, s.adopted = 1, used
 		}
 		if v.Imported || !v.FirstReadTime.IsZero() || !used.IsZero() { // whoever imported a key has it
-			s.Told, s.Noted, s.told = 1, 0, clock.Later(v.FirstReadTime, s.adopted)
+			s.Told, s.ToldOnly, s.told = 1, 0, clock.Later(v.FirstReadTime, s.adopted)
 		} else if v.Number == m.ToldVersion && s.Told == 0 {
-			s.Told, s.Noted, s.told = 1, 1, m.ToldTime
+			s.Told, s.ToldOnly, s.told = 1, 1, m.ToldTime
 		}
 	}
 	return s
@@ -110,7 +110,7 @@ func HolderOf(k *keyring.Key, uid string) string {
 		return "none"
 	case s.Adopted > 0:
 		return "adopted"
-	case s.Noted > 0:
+	case s.ToldOnly > 0:
 		return "told"
 	case s.Told > 0:
 		return "fetched"
@@ -133,7 +133,7 @@ func (s *progress) replace(before, after *progress) {
 	s.Made += after.Made - before.Made
 	s.MissingSuccessors += after.MissingSuccessors - before.MissingSuccessors
 	s.Told += after.Told - before.Told
-	s.Noted += after.Noted - before.Noted
+	s.ToldOnly += after.ToldOnly - before.ToldOnly
 	s.Adopted += after.Adopted - before.Adopted
 	s.Secondary, s.secondary = s.Secondary+after.Secondary-before.Secondary, clock.Later(s.secondary, after.secondary)
 	s.until, s.ended = clock.Later(s.until, after.until), clock.Later(s.ended, after.ended)
@@ -282,8 +282,8 @@ func (t *liveIncident) count(keyID string, k *keyring.Key, uid string, before, a
 		if after.MissingSuccessors > 0 {
 			h.NoSuccessor = shorten(m.NoSuccessor, maxFault)
 		}
-		if after.Noted > 0 {
-			h.Noted, h.ToldBy, h.ToldTime = true, shorten(m.ToldBy, maxActor), m.ToldTime
+		if after.ToldOnly > 0 {
+			h.ToldOnly, h.ToldBy, h.ToldTime = true, shorten(m.ToldBy, maxActor), m.ToldTime
 		}
 	}
 	if at < 0 && len(t.holders) < maxHolders {

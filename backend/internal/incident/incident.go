@@ -194,7 +194,7 @@ type Failure struct {
 	NoSuccessor bool   `json:"unmade,omitempty"`
 }
 
-// Holder is a client whose new key is not in use yet. NoSuccessor is why somebody has to make it. Noted is set
+// Holder is a client whose new key is not in use yet. NoSuccessor is why somebody has to make it. ToldOnly is set
 // if the client has not fetched it, but was told of it by ToldBy at ToldTime, as far as that is known.
 type Holder struct {
 	KeyID       string `json:"key_id,omitempty"`
@@ -202,7 +202,7 @@ type Holder struct {
 	Told        bool   `json:"told,omitempty"`
 	NoSuccessor string `json:"unmade,omitempty"`
 
-	Noted    bool      `json:"noted,omitempty"`
+	ToldOnly bool      `json:"noted,omitempty"`
 	ToldBy   string    `json:"told_by,omitempty"`
 	ToldTime time.Time `json:"told_time,omitzero"`
 }
