@@ -56,7 +56,7 @@ func (b *Backend) confirm(ctx context.Context, c *call) (*logical.Response, erro
 		return nil, badInput("version is required: the number of the version that the instance uses now")
 	}
 	instance = cmp.Or(instance, "default")
-	err = c.keeper.Note(ctx, k.ID, func(k *keyring.Key, _ *role.Role, now time.Time) (*keyring.Key, error) {
+	err = c.keeper.Annotate(ctx, k.ID, func(k *keyring.Key, _ *role.Role, now time.Time) (*keyring.Key, error) {
 		if _, ok := k.Version(version); !ok {
 			return nil, badInput("version: key %q has no version %d", k.Name, version)
 		}

@@ -14,7 +14,7 @@ import (
 // tick does the work of each minute: Ticker.Tick does what is due for keys, and the rest is
 // upkeep. If the wall clock has jumped, it changes no claims, and only those keys that leaked, and
 // it stores what was counted. What that shows about a key is noted in its history with the right
-// time, see Keeper.Note.
+// time, see Keeper.Annotate.
 func (e *engine) tick(ctx context.Context) error {
 	if err := e.atHome(ctx); err != nil {
 		return errors.Join(err, e.flush(ctx))

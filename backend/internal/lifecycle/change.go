@@ -33,10 +33,10 @@ func unlessGone(err error) error {
 	return err
 }
 
-// Note is Update for a change that begins or ends no version, such as a first use that is noted.
+// Annotate is Update for a change that begins or ends no version, such as a first use that is noted.
 // If the wall clock has jumped ahead, the change gets the time that it should show. Otherwise the
 // key would still be judged by the wrong time once the clock is right again.
-func (kp *Keeper) Note(ctx context.Context, id string, change Change) error {
+func (kp *Keeper) Annotate(ctx context.Context, id string, change Change) error {
 	_, _, _, err := kp.update(ctx, id, kp.Store.NoteTime, change)
 	return err
 }

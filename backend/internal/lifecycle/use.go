@@ -16,7 +16,7 @@ import (
 
 // NoteRead records when a client was first given a version. It records no event.
 func (kp *Keeper) NoteRead(ctx context.Context, id string, version int) error {
-	return unlessGone(kp.Note(ctx, id, func(k *keyring.Key, _ *role.Role, now time.Time) (*keyring.Key, error) {
+	return unlessGone(kp.Annotate(ctx, id, func(k *keyring.Key, _ *role.Role, now time.Time) (*keyring.Key, error) {
 		return k.WithRead(version, now), nil
 	}))
 }
@@ -24,7 +24,7 @@ func (kp *Keeper) NoteRead(ctx context.Context, id string, version int) error {
 // NoteTold records in the mark of an incident that a person has told the client of a version. by is
 // empty and at is zero if that is not known.
 func (kp *Keeper) NoteTold(ctx context.Context, id, incident string, version int, by string, at time.Time) error {
-	return unlessGone(kp.Note(ctx, id, func(k *keyring.Key, _ *role.Role, _ time.Time) (*keyring.Key, error) {
+	return unlessGone(kp.Annotate(ctx, id, func(k *keyring.Key, _ *role.Role, _ time.Time) (*keyring.Key, error) {
 		return k.WithTold(incident, version, by, at), nil
 	}))
 }
@@ -36,7 +36,7 @@ func (kp *Keeper) NoteTold(ctx context.Context, id, incident string, version int
 // A deleted key is found as long as it has compromised versions; note then gets no role. For
 // any other key that does not exist, Emit does nothing.
 func (kp *Keeper) Emit(ctx context.Context, id, actor string, note func(k *keyring.Key, r *role.Role, c keyring.Cause) bool) error {
-	err := kp.Note(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
+	err := kp.Annotate(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
 		next := k.Clone()
 		if !note(next, r, keyring.Cause{Now: k.Now(now), Actor: actor}) {
 			return k, nil
