@@ -32,7 +32,7 @@ func (kp *Keeper) Apply(ctx context.Context, id string, minute int64, early bool
 	if err != nil {
 		return false, err
 	}
-	now := kp.Store.NoteTime() // the clock may jump while a tick runs
+	now := kp.Store.CorrectedNow() // the clock may jump while a tick runs
 	switch {
 	case early && (k == nil || k.DueMinute != minute):
 		return false, nil
@@ -80,7 +80,7 @@ func (kp *Keeper) advance(ctx context.Context, before *keyring.Key, onlyIfDue bo
 		kp.Logger.Warn("the events of a key could not be queued for webhooks; this is tried again", "key_id", before.ID, "owed", len(before.Unqueued), "error", err)
 		k = before
 	}
-	cause := keyring.Cause{Now: k.Now(kp.Store.NoteTime()), Actor: keyring.ActorPeriodic}
+	cause := keyring.Cause{Now: k.Now(kp.Store.CorrectedNow()), Actor: keyring.ActorPeriodic}
 	_, pending := k.Pending()
 	if pending { // its promotion is put off if its client could not claim it
 		if k, err = kp.holdPromotion(ctx, KeepPlaintext(k, r), r, cause); err != nil {

@@ -37,7 +37,7 @@ func unlessGone(err error) error {
 // If the wall clock has jumped ahead, the change gets the time that it should show. Otherwise the
 // key would still be judged by the wrong time once the clock is right again.
 func (kp *Keeper) Annotate(ctx context.Context, id string, change Change) error {
-	_, _, _, err := kp.update(ctx, id, kp.Store.NoteTime, change)
+	_, _, _, err := kp.update(ctx, id, kp.Store.CorrectedNow, change)
 	return err
 }
 

@@ -75,7 +75,7 @@ func (kp *Keeper) CopyUnqueued(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	return kp.commit(ctx, k, next, r, kp.Store.NoteTime())
+	return kp.commit(ctx, k, next, r, kp.Store.CorrectedNow())
 }
 
 // copyEvents gives the unqueued events of k to Outbox.Copy, and returns a copy of k that has none,

@@ -41,7 +41,7 @@ func (kp *Keeper) Reindex(ctx context.Context, id string) error {
 			return err
 		}
 	}
-	now := kp.Store.NoteTime()
+	now := kp.Store.CorrectedNow()
 	if !kp.Store.LostFromDueIndex(k.DueMinute) && !kp.Store.IndexedTooLate(k.DueMinute, kp.due(ctx, k, r, now)) {
 		return nil
 	}

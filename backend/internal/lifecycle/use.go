@@ -57,7 +57,7 @@ func (kp *Keeper) emitDeleted(ctx context.Context, id, actor string, note func(k
 	if err != nil || k == nil || k.Deleted.IsZero() || len(k.Versions) == 0 || k.Cleanup != nil {
 		return err
 	}
-	next, now := k.Clone(), k.Now(kp.Store.NoteTime())
+	next, now := k.Clone(), k.Now(kp.Store.CorrectedNow())
 	if !note(next, nil, keyring.Cause{Now: now, Actor: actor}) {
 		return nil
 	}

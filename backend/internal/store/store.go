@@ -148,11 +148,11 @@ func (s *Store) Now() time.Time {
 	return now
 }
 
-// NoteTime returns the time to record for what nobody has asked for: what is due by itself, and
+// CorrectedNow returns the time to record for what nobody has asked for: what is due by itself, and
 // notes such as the first use of a version. It is the result of Now, but if the wall clock has
 // jumped ahead since the last tick, it is the time that the clock should show: when it is set back,
 // a key is still judged by the latest time that was recorded.
-func (s *Store) NoteTime() time.Time { return stampedTime(s.Wall.Bound(s.Now())) }
+func (s *Store) CorrectedNow() time.Time { return stampedTime(s.Wall.Bound(s.Now())) }
 
 // Cut returns the present time. Now returns only later times after that, so that the result
 // separates what was made before from what is made later.
