@@ -35,7 +35,7 @@ incident with mode=rotate, the response has a warning.`,
 }
 
 func (b *Backend) extendKey(ctx context.Context, c *call) (*logical.Response, error) {
-	suspects, err := c.suspects(ctx)
+	suspects, err := c.unfinishedIncidents(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -291,9 +291,9 @@ func (b *Backend) deleteKey(ctx context.Context, c *call) (*logical.Response, er
 	if k == nil {
 		return nil, c.store.ForgetName(ctx, name)
 	}
-	var open suspects
+	var open unfinishedIncidents
 	if k.Imported { // only an import can bring a deleted key back
-		if open, err = c.suspects(ctx); err != nil {
+		if open, err = c.unfinishedIncidents(ctx); err != nil {
 			return nil, err
 		}
 	}

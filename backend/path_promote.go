@@ -34,7 +34,7 @@ client could fetch the new key with a claim code.`,
 }
 
 func (b *Backend) promoteKey(ctx context.Context, c *call) (*logical.Response, error) {
-	suspects, err := c.suspects(ctx)
+	suspects, err := c.unfinishedIncidents(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -47,7 +47,7 @@ func (b *Backend) readRefusals(ctx context.Context, c *call) (*logical.Response,
 	}
 	now := b.clock.Now()
 	ids, more := c.refusals.Keys(now, maxItems)
-	named, err := c.suspects(ctx)
+	named, err := c.unfinishedIncidents(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (b *Backend) readRefusals(ctx context.Context, c *call) (*logical.Response,
 		if err != nil {
 			return nil, err
 		}
-		subjects[id] = &refusals.Subject{Key: k, Role: r, Suspects: named.of(k, now), Now: now}
+		subjects[id] = &refusals.Subject{Key: k, Role: r, Suspects: named.versionsOf(k, now), Now: now}
 	}
 	c.uses.ReadEach(ctx, slices.Collect(maps.Keys(subjects)), now, func(id string, use map[int]usage.Version, _ error) { subjects[id].Use = use })
 	var keys []response.RefusedKey

@@ -41,7 +41,7 @@ undecided incident names is refused.`,
 }
 
 func (b *Backend) rollbackKey(ctx context.Context, c *call) (*logical.Response, error) {
-	suspects, err := c.suspects(ctx)
+	suspects, err := c.unfinishedIncidents(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -207,11 +207,11 @@ func (b *Backend) readRollover(ctx context.Context, c *call) (*logical.Response,
 		return nil, err
 	}
 	all := rollover.Judge(k, c.watch.Known(k.ID, use), now)
-	named, err := c.suspects(ctx)
+	named, err := c.unfinishedIncidents(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s := &refusals.Subject{Key: k, Role: r, Use: use, Suspects: named.of(k, now), Now: now}
+	s := &refusals.Subject{Key: k, Role: r, Use: use, Suspects: named.versionsOf(k, now), Now: now}
 	need := s.Need(all, c.judged(s))
 	progress := rolloverAnswer(k.ID, all)
 	progress.Versions, progress.Clients, progress.Remedy = judgementsAnswer(s, all), string(need.Clients), remedyOf(need.Advice)

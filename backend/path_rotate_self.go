@@ -198,11 +198,11 @@ func (b *Backend) holderOf(ctx context.Context, c *call) (*holder, error) {
 	if err != nil {
 		return nil, err
 	}
-	named, err := c.suspects(ctx)
+	named, err := c.unfinishedIncidents(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if _, leaked := named.of(h.key, now)[number]; leaked { // the incident has not ended it yet
+	if _, leaked := named.versionsOf(h.key, now)[number]; leaked { // the incident has not ended it yet
 		return nil, errNotHeld
 	}
 	return h, nil

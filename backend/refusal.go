@@ -75,7 +75,7 @@ func missingScopes(granted, wanted []string) []string {
 // subject returns k with all that decides whether its clients need help. If the stored use of the
 // key cannot be read, it adds a warning, and uses what is in memory.
 func (c *call) subject(ctx context.Context, k *keyring.Key, r *role.Role, now time.Time) (*refusals.Subject, error) {
-	named, err := c.suspects(ctx)
+	named, err := c.unfinishedIncidents(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (c *call) subject(ctx context.Context, k *keyring.Key, r *role.Role, now ti
 		c.warn("the stored use of the key could not be read: refusals are those since the plugin started")
 		use = c.uses.Live(k.ID, now)
 	}
-	return &refusals.Subject{Key: k, Role: r, Use: use, Suspects: named.of(k, now), Now: now}, nil
+	return &refusals.Subject{Key: k, Role: r, Use: use, Suspects: named.versionsOf(k, now), Now: now}, nil
 }
 
 // judged judges the refusals of a key in the last day, the latest first.

@@ -17,23 +17,23 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 )
 
-// suspects are the open incidents with versions that are not marked as leaked yet.
-type suspects []suspect
+// unfinishedIncidents are the open incidents with versions that are not marked as leaked yet.
+type unfinishedIncidents []unfinishedIncident
 
-type suspect struct {
+type unfinishedIncident struct {
 	*incident.Incident
 	// targets are in the order of their keys. There are none for a whole role.
 	targets []incident.Target
 }
 
-// suspects reads the targets of each open incident that is undecided or still has work to do. It
+// unfinishedIncidents reads the targets of each open incident that is undecided or still has work to do. It
 // leaves out incidents that cannot be read.
-func (c *call) suspects(ctx context.Context) (suspects, error) {
+func (c *call) unfinishedIncidents(ctx context.Context) (unfinishedIncidents, error) {
 	open, err := c.incidents.Unclosed(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var all suspects
+	var all unfinishedIncidents
 	for _, id := range slices.Sorted(maps.Keys(open)) {
 		i := open[id]
 		if !i.Finished.IsZero() && i.Work.Unended == 0 {
@@ -46,14 +46,14 @@ func (c *call) suspects(ctx context.Context) (suspects, error) {
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, suspect{i, targets})
+		all = append(all, unfinishedIncident{i, targets})
 	}
 	return all, nil
 }
 
 // leaks returns what the incidents are still to do to k. Those that have changed it are left out: its
 // versions say the rest.
-func (all suspects) leaks(k *keyring.Key, now time.Time) (leaks []keyring.Leak) {
+func (all unfinishedIncidents) leaks(k *keyring.Key, now time.Time) (leaks []keyring.Leak) {
 	for _, s := range all {
 		target, named := incident.TargetOf(s.targets, k.ID)
 		if _, done := k.FindJob(s.UID); !done && (named || s.Role == k.Role) {
@@ -63,8 +63,8 @@ func (all suspects) leaks(k *keyring.Key, now time.Time) (leaks []keyring.Leak) 
 	return leaks
 }
 
-// of returns the versions of k that the incidents concern, and have not marked as leaked yet.
-func (all suspects) of(k *keyring.Key, now time.Time) rollover.Suspects {
+// versionsOf returns the versions of k that the incidents concern, and have not marked as leaked yet.
+func (all unfinishedIncidents) versionsOf(k *keyring.Key, now time.Time) rollover.Suspects {
 	marks := rollover.Suspects{}
 	for _, leak := range all.leaks(k, now) {
 		for _, number := range k.Leaked(leak, now) {
@@ -76,15 +76,15 @@ func (all suspects) of(k *keyring.Key, now time.Time) rollover.Suspects {
 
 // refuse returns an error if the change from k to next extends or activates a suspect version. asked
 // is the version in the request, or 0, and done says in a word what the change does to it.
-func (all suspects) refuse(k, next *keyring.Key, asked int, now time.Time, done string) error {
+func (all unfinishedIncidents) refuse(k, next *keyring.Key, asked int, now time.Time, done string) error {
 	number, _ := changeOf(k, next, asked, now)
-	mark, named := all.of(k, now)[number]
+	mark, named := all.versionsOf(k, now)[number]
 	if !named {
 		return nil
 	}
 	id := incident.IDOf(mark)
 	remedy := "that incident is about to end it"
-	if slices.ContainsFunc(all, func(s suspect) bool { return s.UID == mark && s.Mode == incident.Decide }) {
+	if slices.ContainsFunc(all, func(s unfinishedIncident) bool { return s.UID == mark && s.Mode == incident.Decide }) {
 		remedy = fmt.Sprintf("decide with mode at incidents/%s, or close that with action=close and a reason if it was a false alarm", id)
 	}
 	return badInput("version %d of %s has leaked (incident %s) and cannot be %s: %s", number, k.Label(), id, done, remedy)
@@ -92,7 +92,7 @@ func (all suspects) refuse(k, next *keyring.Key, asked int, now time.Time, done 
 
 // tellAccepted warns the caller of each leaked version that next accepts for longer than k, and notes
 // it in its incidents. That has to be done before next is stored, so that no incident ends too early.
-func (c *call) tellAccepted(ctx context.Context, all suspects, k, next *keyring.Key, cause keyring.Cause) error {
+func (c *call) tellAccepted(ctx context.Context, all unfinishedIncidents, k, next *keyring.Key, cause keyring.Cause) error {
 	for i := range next.Versions {
 		v := &next.Versions[i]
 		before, _ := k.Version(v.Number)
@@ -101,7 +101,7 @@ func (c *call) tellAccepted(ctx context.Context, all suspects, k, next *keyring.
 			continue
 		}
 		if !v.EndsCompromised {
-			c.warnRevived(all.of(k, cause.Now), k, &before, cause.Now)
+			c.warnRevived(all.versionsOf(k, cause.Now), k, &before, cause.Now)
 			continue
 		}
 		ids, err := c.incidents.Extended(ctx, next, v, cause)
