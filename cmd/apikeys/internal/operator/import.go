@@ -19,8 +19,8 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/imports"
 )
 
-// importWish says what to import, and how.
-type importWish struct {
+// importOptions says what to import, and how.
+type importOptions struct {
 	file                    string
 	role, report            string
 	columns, keep           string
@@ -35,7 +35,7 @@ type importWish struct {
 }
 
 func importCommand() *Command {
-	wish := &importWish{}
+	opts := &importOptions{}
 	return &Command{
 		name: "import", usage: "FILE", arguments: files,
 		values:   map[string]suggestion{"role": roleNames, "report": files, "dates": oneOf(string(imports.DayFirst), string(imports.MonthFirst))},
@@ -57,48 +57,48 @@ func importCommand() *Command {
   were refused, or after another error.
 `,
 		options: func(flags *flag.FlagSet) {
-			flags.StringVar(&wish.role, "role", "", "Role of the keys, unless a column of FILE has one.")
-			flags.StringVar(&wish.columns, "map", "", "Columns with unusual names, such as name=customer_id,key=apiKey. Without a name after the "+
+			flags.StringVar(&opts.role, "role", "", "Role of the keys, unless a column of FILE has one.")
+			flags.StringVar(&opts.columns, "map", "", "Columns with unusual names, such as name=customer_id,key=apiKey. Without a name after the "+
 				"=, no column is used. If several columns mark blocked customers, repeat enabled or disabled. You can set "+strings.Join(imports.Fields(), ", ")+
 				". A role is for another schedule: map plans to scopes, or store them as metadata.")
-			flags.StringVar(&wish.keep, "metadata", "",
+			flags.StringVar(&opts.keep, "metadata", "",
 				"Columns to store with the key as metadata, separated by commas. Each is stored under the name that you type, but Account No. becomes account-no.")
-			flags.StringVar(&wish.report, "report", "",
+			flags.StringVar(&opts.report, "report", "",
 				"Write a CSV file with the result of each row.")
-			flags.StringVar(&wish.dates, "dates", "",
+			flags.StringVar(&opts.dates, "dates", "",
 				"Order of day and month in dates such as 03/04/2026: dmy or mdy. By default, other dates in the column show it; otherwise the row "+
 					"is refused.")
-			flags.StringVar(&wish.text, "encoding", "",
+			flags.StringVar(&opts.text, "encoding", "",
 				"Encoding of a file that is neither UTF-8 nor UTF-16, such as windows-1250. The default is windows-1252.")
-			flags.StringVar(&wish.zone, "timezone", "", "Time zone of dates that have none, such as America/Los_Angeles. The default is UTC.")
-			flags.BoolVar(&wish.update, "update", false,
+			flags.StringVar(&opts.zone, "timezone", "", "Time zone of dates that have none, such as America/Los_Angeles. The default is UTC.")
+			flags.BoolVar(&opts.update, "update", false,
 				"Also write the metadata in FILE, such as a new contact, to keys that exist. Their other metadata stays. The default is false.")
-			flags.BoolVar(&wish.create, "create", false, "Create a key for each row without one, and write their claim codes to standard output, as "+
+			flags.BoolVar(&opts.create, "create", false, "Create a key for each row without one, and write their claim codes to standard output, as "+
 				"handover does. Your token also needs the policy handover. The default is false.")
-			flags.StringVar(&wish.page, "page", "", "With -create: URL of the customer page of a gateway, for links instead of codes.")
-			flags.Var(&wish.life, "ttl", "With -create: lifetime of the codes, such as 14d. The default is 7 days.")
-			flags.BoolVar(&wish.yes, "yes", false, "Do not ask. The default is false.")
-			flags.BoolVar(&wish.try, "dry-run", false, "Show the changes without making them. The default is false.")
-			flags.BoolVar(&wish.disable, "disable", false,
+			flags.StringVar(&opts.page, "page", "", "With -create: URL of the customer page of a gateway, for links instead of codes.")
+			flags.Var(&opts.life, "ttl", "With -create: lifetime of the codes, such as 14d. The default is 7 days.")
+			flags.BoolVar(&opts.yes, "yes", false, "Do not ask. The default is false.")
+			flags.BoolVar(&opts.try, "dry-run", false, "Show the changes without making them. The default is false.")
+			flags.BoolVar(&opts.disable, "disable", false,
 				"Also disable keys that were imported before, if their customers are blocked in FILE. The default is false.")
 		},
 		run: func(ctx context.Context, s *session, args []string) (err error) {
-			if wish.file, err = oneArgument(args, "a file"); err != nil {
+			if opts.file, err = oneArgument(args, "a file"); err != nil {
 				return err
 			}
-			if wish.options, err = wish.read(); err != nil {
+			if opts.options, err = opts.read(); err != nil {
 				return err
 			}
-			if wish.create {
-				return importAndCreate(ctx, s, wish)
+			if opts.create {
+				return importAndCreate(ctx, s, opts)
 			}
-			return importFile(ctx, s, wish)
+			return importFile(ctx, s, opts)
 		},
 	}
 }
 
 // read returns the options for package imports that follow from the flags.
-func (w *importWish) read() (imports.Options, error) {
+func (w *importOptions) read() (imports.Options, error) {
 	o := imports.Options{Role: w.role, Columns: map[string]string{}, Dates: imports.DateOrder(w.dates), Create: w.create}
 	if !slices.Contains([]imports.DateOrder{"", imports.DayFirst, imports.MonthFirst}, o.Dates) {
 		return o, wrong("-dates must be dmy, for the day first, or mdy, for the month first")
@@ -142,31 +142,31 @@ func (w *importWish) read() (imports.Options, error) {
 }
 
 // importAndCreate imports a file, and writes the codes for the new customers in it. All else goes to standard error.
-func importAndCreate(ctx context.Context, s *session, wish *importWish) error {
+func importAndCreate(ctx context.Context, s *session, opts *importOptions) error {
 	aside := *s
 	aside.Console = &console.Console{In: s.In, Out: s.Err, Err: s.Err, Format: console.Table, Now: s.Now, Stop: s.Stop}
-	err := importFile(ctx, &aside, wish)
-	if len(wish.created) == 0 {
+	err := importFile(ctx, &aside, opts)
+	if len(opts.created) == 0 {
 		return err
 	}
 	fields := map[string]any{}
-	if wish.life.set {
-		fields["ttl"] = int(wish.life.Seconds())
+	if opts.life.set {
+		fields["ttl"] = int(opts.life.Seconds())
 	}
-	if failed := handOver(ctx, s, wish.created, wish.page, fields); failed != nil {
+	if failed := handOver(ctx, s, opts.created, opts.page, fields); failed != nil {
 		s.Note("The new keys exist, so another import makes no codes. Make the missing ones with: %s", s.commands.Apikeys("handover", "NAME..."))
 		return errors.Join(err, failed)
 	}
 	return err
 }
 
-func importFile(ctx context.Context, s *session, wish *importWish) error {
-	if wish.role != "" {
-		if err := checkRole(ctx, s, wish.role); err != nil {
+func importFile(ctx context.Context, s *session, opts *importOptions) error {
+	if opts.role != "" {
+		if err := checkRole(ctx, s, opts.role); err != nil {
 			return err
 		}
 	}
-	in, err := openInput(ctx, wish.file, s.In)
+	in, err := openInput(ctx, opts.file, s.In)
 	if ctx.Err() != nil {
 		return nothingImported(ctx, err)
 	}
@@ -175,26 +175,26 @@ func importFile(ctx context.Context, s *session, wish *importWish) error {
 	}
 	defer func() { _ = in.Close() }()
 	progress := s.Progress("%d rows read ...")
-	wish.options.Now = s.Now()
-	wish.options.Each = func(rows int) error {
+	opts.options.Now = s.Now()
+	opts.options.Each = func(rows int) error {
 		progress.Done(rows)
 		return ctx.Err()
 	}
-	file, err := imports.Open(in, wish.options)
+	file, err := imports.Open(in, opts.options)
 	progress.End()
 	if err != nil {
-		return nothingImported(ctx, fmt.Errorf("%s: %w", wish.file, err))
+		return nothingImported(ctx, fmt.Errorf("%s: %w", opts.file, err))
 	}
-	describe(s, wish, file)
-	if wish.role == "" && !file.HasRole {
+	describe(s, opts, file)
+	if opts.role == "" && !file.HasRole {
 		return wrong("-role is missing: it says how the keys rotate%s", rolesThereAre(ctx, s))
 	}
-	if wish.disable && !file.HasEnabled {
+	if opts.disable && !file.HasEnabled {
 		return wrong("-disable needs a column that marks blocked customers: name it, as in -map=enabled=Status")
 	}
-	run := &importRun{session: s, file: file, name: wish.file, wish: wish}
-	if wish.report != "" {
-		if run.report, err = newImportReport(wish.report, in, file, wish.options.Encoding != nil); err != nil {
+	run := &importRun{session: s, file: file, name: opts.file, opts: opts}
+	if opts.report != "" {
+		if run.report, err = newImportReport(opts.report, in, file, opts.options.Encoding != nil); err != nil {
 			return err
 		}
 	}
@@ -205,20 +205,20 @@ func importFile(ctx context.Context, s *session, wish *importWish) error {
 const maxColumns = 20
 
 // describe prints which kind of file was recognised, and what is read from it.
-func describe(s *session, wish *importWish, file *imports.File) {
+func describe(s *session, opts *importOptions, file *imports.File) {
 	if file.System.Name == "" {
-		s.Note("%s is %s.", wish.file, file.Kind)
+		s.Note("%s is %s.", opts.file, file.Kind)
 	} else {
-		s.Note("%s is %s of %s.", wish.file, file.Kind, file.System.Name)
+		s.Note("%s is %s of %s.", opts.file, file.Kind, file.System.Name)
 	}
 	if len(file.System.Headers) > 0 {
 		s.Note("By default, clients of %s send their keys where the gateway does not look. Its configuration needs this, or they get 401:\n%s",
 			file.System.Name, keyBlock(file.System))
 	}
-	if file.Local && wish.zone == "" {
+	if file.Local && opts.zone == "" {
 		s.Note("Dates without a time zone are read as UTC. If they are local, give -timezone, such as -timezone=America/Los_Angeles.")
 	} else if file.Local {
-		s.Note("Dates without a time zone are read as %s.", wish.options.Zone)
+		s.Note("Dates without a time zone are read as %s.", opts.options.Zone)
 	}
 	if file.Hashed {
 		s.Note("Each key has the form of a SHA-256. If these are digests of the keys, say -map=sha256=COLUMN, with the name of their column.")

@@ -47,7 +47,7 @@ func (r *importRun) disableBlocked(ctx context.Context, items []map[string]any, 
 	if err != nil || len(blocked) == 0 {
 		return err
 	}
-	if !r.wish.disable {
+	if !r.opts.disable {
 		for _, i := range blocked {
 			results[i].Error = "the customer is blocked in the file, but the key is enabled: add -disable to disable it"
 		}
@@ -59,7 +59,7 @@ func (r *importRun) disableBlocked(ctx context.Context, items []map[string]any, 
 		others[n] = maps.Clone(items[i])
 		delete(others[n], "enabled")
 	}
-	apart, err := r.engine.Import(ctx, others, true, r.wish.create)
+	apart, err := r.engine.Import(ctx, others, true, r.opts.create)
 	if err == nil {
 		err = r.updateMetadata(ctx, others, apart, try)
 	}
@@ -105,7 +105,7 @@ func (r *importRun) blockedButEnabled(ctx context.Context, items []map[string]an
 	if len(asked) == 0 {
 		return nil, nil
 	}
-	answers, err := r.engine.Import(ctx, questions, true, r.wish.create)
+	answers, err := r.engine.Import(ctx, questions, true, r.opts.create)
 	if err != nil {
 		return nil, err
 	}

@@ -60,7 +60,7 @@ type importRun struct {
 	*session
 	file *imports.File
 	name string
-	wish *importWish
+	opts *importOptions
 	// report is nil if none was asked for.
 	report *importReport
 	// counts has the number of rows with each result, in the present pass.
@@ -87,9 +87,9 @@ type importRun struct {
 
 // all says what would happen, asks whether to go on, and imports the rows.
 func (r *importRun) all(ctx context.Context) error {
-	wish := r.wish
+	opts := r.opts
 	defer func() { _ = r.report.close() }() // for returns before the end, which checks the error
-	if wish.try {
+	if opts.try {
 		if err := r.report.begin(); err != nil {
 			return err
 		}
@@ -101,10 +101,10 @@ func (r *importRun) all(ctx context.Context) error {
 	r.showRefused()
 	r.Note("%s to import, %d unchanged, %d refused.", plural(fresh, "key"), r.counts[importUnchanged], r.counts[importFailed])
 	r.noteNew()
-	if wish.try {
+	if opts.try {
 		return r.end(true)
 	}
-	if fresh+r.disabled.n+r.updated.n > 0 && !wish.yes {
+	if fresh+r.disabled.n+r.updated.n > 0 && !opts.yes {
 		ok, err := r.Ask(r.question(fresh), "-yes")
 		if ctx.Err() != nil {
 			return nothingImported(ctx, nil)
@@ -248,7 +248,7 @@ func (r *importRun) send(ctx context.Context, batch []imports.Row, try bool) err
 	var results []engine.ImportResult
 	if len(items) > 0 {
 		var err error
-		if results, err = r.engine.Import(ctx, items, try, r.wish.create); err == nil {
+		if results, err = r.engine.Import(ctx, items, try, r.opts.create); err == nil {
 			err = r.disableBlocked(ctx, items, results, try)
 		}
 		if err == nil {
@@ -271,7 +271,7 @@ func (r *importRun) send(ctx context.Context, batch []imports.Row, try bool) err
 			results[0].Error = r.explain(ctx, &batch[i], results[0].Error)
 		}
 		if row := &batch[i]; row.New && !try && results[0].Result == importCreated && row.Item["enabled"] != false {
-			r.wish.created = append(r.wish.created, recipient{name: row.Name})
+			r.opts.created = append(r.opts.created, recipient{name: row.Name})
 		}
 		r.settle(&batch[i], results[0].Result, results[0].Error)
 		results = results[1:]

@@ -34,7 +34,7 @@ func (r *importRun) updateMetadata(ctx context.Context, items []map[string]any, 
 	if len(at) == 0 {
 		return nil
 	}
-	apart, err := r.engine.Import(ctx, rest, true, r.wish.create)
+	apart, err := r.engine.Import(ctx, rest, true, r.opts.create)
 	if err != nil {
 		return err
 	}
@@ -55,14 +55,14 @@ func (r *importRun) updateOne(ctx context.Context, name string, wanted map[strin
 	}
 	var differ []string
 	for _, field := range sortedKeys(wanted) {
-		if has, set := k.Metadata[field]; has != wanted[field] && (set || field != "original_name" || r.wish.update) {
+		if has, set := k.Metadata[field]; has != wanted[field] && (set || field != "original_name" || r.opts.update) {
 			differ = append(differ, field)
 		}
 	}
 	switch {
 	case len(differ) == 0:
 		return importUnchanged, "", nil
-	case !r.wish.update:
+	case !r.opts.update:
 		return importFailed, fmt.Sprintf("the key exists with another %s: add -update to take what the file says", strings.Join(differ, " and ")), nil
 	case try:
 		return importUpdated, "", nil

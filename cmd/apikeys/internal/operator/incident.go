@@ -12,15 +12,15 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
 )
 
-// incidentWish says what to do about a leak.
-type incidentWish struct {
+// incidentOptions says what to do about a leak.
+type incidentOptions struct {
 	id, from, mode, reason, reference string
 	overlap                           duration
 	yes                               bool
 }
 
 func incidentOpenCommand() *Command {
-	wish := &incidentWish{}
+	opts := &incidentOptions{}
 	return &Command{
 		name: "incident open", synopsis: "Revokes leaked keys, and shows who is affected",
 		values: map[string]suggestion{"from": files, "mode": oneOf("replace", "end", "rotate", "decide")},
@@ -32,30 +32,30 @@ func incidentOpenCommand() *Command {
       $ apikeys incident open -from=gitleaks.json
 `,
 		options: func(flags *flag.FlagSet) {
-			flags.StringVar(&wish.from, "from", "",
+			flags.StringVar(&opts.from, "from", "",
 				"A text file with the leaked keys, also in base64 or compressed by gzip: a log, a manifest, a HAR file, or the report of a secret scanner.")
-			flags.StringVar(&wish.id, "id", "", "Id of the incident. The default is leak- and the time.")
-			flags.StringVar(&wish.mode, "mode", "replace", "replace ends the keys at once and creates new ones, end creates none, rotate accepts "+
+			flags.StringVar(&opts.id, "id", "", "Id of the incident. The default is leak- and the time.")
+			flags.StringVar(&opts.mode, "mode", "replace", "replace ends the keys at once and creates new ones, end creates none, rotate accepts "+
 				"the old ones for -overlap-period, decide changes nothing yet. The default is replace.")
-			flags.Var(&wish.overlap, "overlap-period", "With -mode=rotate: how long the leaked keys are still accepted.")
-			flags.StringVar(&wish.reason, "reason", "", "What has happened. The history of each key shows it.")
-			flags.StringVar(&wish.reference, "reference", "", "Number or URL of a ticket.")
-			flags.BoolVar(&wish.yes, "yes", false, "Do not ask. The default is false.")
+			flags.Var(&opts.overlap, "overlap-period", "With -mode=rotate: how long the leaked keys are still accepted.")
+			flags.StringVar(&opts.reason, "reason", "", "What has happened. The history of each key shows it.")
+			flags.StringVar(&opts.reference, "reference", "", "Number or URL of a ticket.")
+			flags.BoolVar(&opts.yes, "yes", false, "Do not ask. The default is false.")
 		},
-		run: func(ctx context.Context, s *session, _ []string) error { return openIncident(ctx, s, wish) },
+		run: func(ctx context.Context, s *session, _ []string) error { return openIncident(ctx, s, opts) },
 	}
 }
 
-func openIncident(ctx context.Context, s *session, wish *incidentWish) error {
-	if questions[wish.mode] == "" { // check this before somebody has to find the key
-		return wrong("-mode must be replace, end, rotate or decide, got %q", wish.mode)
+func openIncident(ctx context.Context, s *session, opts *incidentOptions) error {
+	if questions[opts.mode] == "" { // check this before somebody has to find the key
+		return wrong("-mode must be replace, end, rotate or decide, got %q", opts.mode)
 	}
-	id := cmp.Or(wish.id, "leak-"+s.Now().UTC().Format("20060102-150405"))
-	keys, err := readLeaked(ctx, s, wish.from, id)
+	id := cmp.Or(opts.id, "leak-"+s.Now().UTC().Format("20060102-150405"))
+	keys, err := readLeaked(ctx, s, opts.from, id)
 	if err != nil {
 		return unsure(err, "Nothing was changed.")
 	}
-	fields, err := agreeOnIncident(ctx, s, wish, id, keys)
+	fields, err := agreeOnIncident(ctx, s, opts, id, keys)
 	if err != nil {
 		return unsure(err, "Nothing was changed.")
 	}
@@ -70,11 +70,11 @@ func openIncident(ctx context.Context, s *session, wish *incidentWish) error {
 
 // agreeOnIncident prints what an incident would do and asks whether to open it. It returns
 // the fields to open it with, or nil if there is nothing to do. It changes nothing.
-func agreeOnIncident(ctx context.Context, s *session, wish *incidentWish, id string, keys *leaked) (map[string]any, error) {
+func agreeOnIncident(ctx context.Context, s *session, opts *incidentOptions, id string, keys *leaked) (map[string]any, error) {
 	fields := keys.fields()
-	fields["mode"], fields["reason"], fields["reference"] = wish.mode, wish.reason, wish.reference
-	if wish.overlap.set {
-		fields["overlap_period"] = int(wish.overlap.Seconds())
+	fields["mode"], fields["reason"], fields["reference"] = opts.mode, opts.reason, opts.reference
+	if opts.overlap.set {
+		fields["overlap_period"] = int(opts.overlap.Seconds())
 	}
 	fields["dry_run"] = true
 	preview, err := s.engine.WriteIncident(ctx, id, fields)
@@ -91,10 +91,10 @@ func agreeOnIncident(ctx context.Context, s *session, wish *incidentWish, id str
 		shown = &console.Console{Out: s.Err, Err: s.Err, Now: s.Now}
 	}
 	showAffected(shown, preview.Would)
-	if wish.yes {
+	if opts.yes {
 		return fields, nil
 	}
-	ok, err := s.Ask(questions[wish.mode], "-yes")
+	ok, err := s.Ask(questions[opts.mode], "-yes")
 	if err != nil {
 		return nil, err
 	}

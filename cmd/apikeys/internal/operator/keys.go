@@ -17,8 +17,8 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
 )
 
-// keysWish says which keys to show, and in which order.
-type keysWish struct {
+// keysOptions says which keys to show, and in which order.
+type keysOptions struct {
 	role, sort    string
 	unused, older age
 	uncollected   bool
@@ -30,7 +30,7 @@ type keysWish struct {
 }
 
 func keysCommand() *Command {
-	wish := &keysWish{}
+	opts := &keysOptions{}
 	return &Command{
 		name: "keys", synopsis: "Lists keys, such as old, unused and refused ones", reads: true,
 		values: map[string]suggestion{"role": roleNames, "sort": sortOrders()},
@@ -41,32 +41,32 @@ func keysCommand() *Command {
       $ apikeys keys -older=365d -sort=age
 `,
 		options: func(flags *flag.FlagSet) {
-			flags.StringVar(&wish.role, "role", "", "Only keys of this role.")
-			flags.StringVar(&wish.sort, "sort", "", "Sort by name, role, age or used. By default, keys are not sorted.")
-			flags.Var(&wish.unused, "unused",
+			flags.StringVar(&opts.role, "role", "", "Only keys of this role.")
+			flags.StringVar(&opts.sort, "sort", "", "Sort by name, role, age or used. By default, keys are not sorted.")
+			flags.Var(&opts.unused, "unused",
 				"Only keys that were not used for this time, such as 90d. For keys that were never used, the time since their creation or import "+
 					"counts.")
-			flags.Var(&wish.older, "older", "Only keys whose current version is older, such as 365d.")
-			flags.BoolVar(&wish.uncollected, "uncollected", false, "Only keys whose current version was not fetched or used yet.")
-			flags.BoolVar(&wish.refused, "refused", false,
+			flags.Var(&opts.older, "older", "Only keys whose current version is older, such as 365d.")
+			flags.BoolVar(&opts.uncollected, "uncollected", false, "Only keys whose current version was not fetched or used yet.")
+			flags.BoolVar(&opts.refused, "refused", false,
 				"Only keys whose clients are refused, with the reason, the latest first. You can combine this only with -role.")
-			flags.BoolVar(&wish.imported, "imported", false, "Only imported keys that were not rotated since.")
-			flags.BoolVar(&wish.behind, "left-behind", false,
+			flags.BoolVar(&opts.imported, "imported", false, "Only imported keys that were not rotated since.")
+			flags.BoolVar(&opts.behind, "left-behind", false,
 				"Only keys whose clients will probably still use their old version when it ends, the earliest end first. You can combine this only "+
 					"with -role.")
-			flags.BoolVar(&wish.all, "all", false,
+			flags.BoolVar(&opts.all, "all", false,
 				"With -left-behind, all keys with clients that still use their old version, those with the least progress first.")
 		},
 		run: func(ctx context.Context, s *session, _ []string) error {
 			switch {
-			case wish.all && !wish.behind:
+			case opts.all && !opts.behind:
 				return wrong("-all requires -left-behind")
-			case wish.behind:
-				return showBehind(ctx, s, wish)
-			case wish.refused:
-				return showRefused(ctx, s, wish)
+			case opts.behind:
+				return showBehind(ctx, s, opts)
+			case opts.refused:
+				return showRefused(ctx, s, opts)
 			}
-			return showKeys(ctx, s, wish)
+			return showKeys(ctx, s, opts)
 		},
 	}
 }
@@ -83,12 +83,12 @@ var keyOrders = map[string]func(a, b *engine.Key) int{
 	"used": func(a, b *engine.Key) int { return cmp.Or(a.Used.Compare(b.Used), strings.Compare(a.Name, b.Name)) },
 }
 
-func showKeys(ctx context.Context, s *session, wish *keysWish) error {
-	order := keyOrders[wish.sort]
-	if order == nil && wish.sort != "" {
-		return wrong("-sort must be name, role, age or used, got %q", wish.sort)
+func showKeys(ctx context.Context, s *session, opts *keysOptions) error {
+	order := keyOrders[opts.sort]
+	if order == nil && opts.sort != "" {
+		return wrong("-sort must be name, role, age or used, got %q", opts.sort)
 	}
-	use := wish.unused.set || wish.sort == "used"
+	use := opts.unused.set || opts.sort == "used"
 	rows := s.Rows(keyHeader(use)...)
 	progress := s.Progress("%d keys read ...")
 	defer progress.End()
@@ -97,14 +97,14 @@ func showKeys(ctx context.Context, s *session, wish *keysWish) error {
 		defer debug.SetGCPercent(debug.SetGCPercent(50)) // all keys are kept until they are sorted
 	}
 	read, shown, unread := 0, 0, 0
-	for page, err := range s.engine.Inventory(ctx, wish.role, use) {
+	for page, err := range s.engine.Inventory(ctx, opts.role, use) {
 		if err != nil && rows.Begun() {
 			return unsure(err, "Nothing was changed. The list above is incomplete.")
 		}
 		if err != nil {
-			return missingRole(ctx, s, wish.role, err)
+			return missingRole(ctx, s, opts.role, err)
 		}
-		if wish.imported && slices.ContainsFunc(page, func(k engine.Key) bool { return k.Imported && k.Current > 0 && k.CurrentImported == nil }) {
+		if opts.imported && slices.ContainsFunc(page, func(k engine.Key) bool { return k.Imported && k.Current > 0 && k.CurrentImported == nil }) {
 			return errors.New("-imported needs a newer version of the plugin: this one does not say which keys were rotated since their import")
 		}
 		read += len(page)
@@ -113,7 +113,7 @@ func showKeys(ctx context.Context, s *session, wish *keysWish) error {
 			if k.Unread {
 				unread++
 			}
-			return !wish.wants(&k, s.Now())
+			return !opts.wants(&k, s.Now())
 		})
 		shown += len(page)
 		if order == nil && s.Format == console.Table {
@@ -138,11 +138,11 @@ func showKeys(ctx context.Context, s *session, wish *keysWish) error {
 	if order != nil {
 		rows.WriteAll(len(all), func(i int) []string { return keyRow(s.Console, all[i], use) })
 	}
-	if wish.older.set && shown > 0 {
-		s.Note("These are the keys that are older than %s.", console.Span(wish.older.Duration))
+	if opts.older.set && shown > 0 {
+		s.Note("These are the keys that are older than %s.", console.Span(opts.older.Duration))
 	}
-	if wish.unused.set && shown > 0 {
-		s.Note("These are the keys that were not used for %s.", console.Span(wish.unused.Duration))
+	if opts.unused.set && shown > 0 {
+		s.Note("These are the keys that were not used for %s.", console.Span(opts.unused.Duration))
 	}
 	switch {
 	case read == 0:
@@ -154,7 +154,7 @@ func showKeys(ctx context.Context, s *session, wish *keysWish) error {
 }
 
 // wants reports whether k should be shown.
-func (w *keysWish) wants(k *engine.Key, now time.Time) bool {
+func (w *keysOptions) wants(k *engine.Key, now time.Time) bool {
 	switch {
 	case w.older.set && (k.Current == 0 || now.Sub(k.Issued()) < w.older.Duration),
 		w.unused.set && (k.Unread || now.Sub(usedOrKnownSince(k)) < w.unused.Duration),

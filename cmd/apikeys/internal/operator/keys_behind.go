@@ -14,22 +14,22 @@ import (
 
 // showBehind lists the keys with clients that need help to change to the new version, the first
 // old version to end first.
-func showBehind(ctx context.Context, s *session, wish *keysWish) error {
-	if wish.older.set || wish.unused.set || wish.uncollected || wish.imported || wish.refused || wish.sort != "" {
+func showBehind(ctx context.Context, s *session, opts *keysOptions) error {
+	if opts.older.set || opts.unused.set || opts.uncollected || opts.imported || opts.refused || opts.sort != "" {
 		return wrong("-left-behind can be combined only with -role")
 	}
-	if wish.role != "" {
-		if err := checkRole(ctx, s, wish.role); err != nil {
+	if opts.role != "" {
+		if err := checkRole(ctx, s, opts.role); err != nil {
 			return err
 		}
 	}
 	progress := s.Progress("%d keys and rollovers read ...")
 	defer progress.End()
 	find := s.advisor().LeftBehind
-	if wish.all {
+	if opts.all {
 		find = s.advisor().NotMoved
 	}
-	all, err := find(ctx, wish.role, progress.Done)
+	all, err := find(ctx, opts.role, progress.Done)
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func showBehind(ctx context.Context, s *session, wish *keysWish) error {
 		return []string{b.Name, cmp.Or(b.Role, "-"), console.Date(ends), words(b.Health), fmt.Sprintf("%.0f %%", 100*b.Moved), cmp.Or(advice.Names(b.Behind()), "-"), b.Metadata["contact"]}
 	})
 	switch {
-	case len(all) == 0 && wish.all:
+	case len(all) == 0 && opts.all:
 		s.Note("No client still uses an old key, as far as is known.")
 		return nil
 	case len(all) == 0:

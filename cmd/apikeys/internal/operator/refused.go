@@ -20,17 +20,17 @@ var refusedBecause = map[string]string{
 }
 
 // showRefused lists the keys whose clients are being refused.
-func showRefused(ctx context.Context, s *session, wish *keysWish) error {
-	if wish.older.set || wish.unused.set || wish.uncollected || wish.imported || wish.sort != "" {
+func showRefused(ctx context.Context, s *session, opts *keysOptions) error {
+	if opts.older.set || opts.unused.set || opts.uncollected || opts.imported || opts.sort != "" {
 		return wrong("-refused can be combined only with -role")
 	}
 	refused, err := s.engine.Refusals(ctx, engine.MaxRefused)
 	if err != nil {
 		return err
 	}
-	keys := slices.DeleteFunc(refused.Keys, func(k engine.RefusedKey) bool { return wish.role != "" && k.Role != wish.role })
-	if len(keys) == 0 && wish.role != "" {
-		if err := checkRole(ctx, s, wish.role); err != nil {
+	keys := slices.DeleteFunc(refused.Keys, func(k engine.RefusedKey) bool { return opts.role != "" && k.Role != opts.role })
+	if len(keys) == 0 && opts.role != "" {
+		if err := checkRole(ctx, s, opts.role); err != nil {
 			return err
 		}
 	}

@@ -27,8 +27,8 @@ const (
 	formatHTML = "html"
 )
 
-// auditWish says what to report.
-type auditWish struct {
+// auditOptions says what to report.
+type auditOptions struct {
 	from, to string
 	maxAge   age
 	role     string
@@ -79,7 +79,7 @@ type auditRow struct {
 const stateDeleted = "deleted"
 
 func reportCommand() *Command {
-	wish := &auditWish{}
+	opts := &auditOptions{}
 	return &Command{
 		name: "report", synopsis: "Writes evidence for an audit: who created each key, what it can access, and which versions ended", reads: true,
 		values: map[string]suggestion{"role": roleNames},
@@ -92,12 +92,12 @@ func reportCommand() *Command {
 `,
 		formats: append(slices.Clone(commonFormats), formatCSV, formatHTML),
 		options: func(flags *flag.FlagSet) {
-			flags.StringVar(&wish.from, "from", "", "Only versions that ended on or after this `date`, such as 2026-01-31.")
-			flags.StringVar(&wish.to, "to", "", "Only versions that ended before this `date`.")
-			flags.Var(&wish.maxAge, "max-age", "Mark keys whose current version is older, such as 90d.")
-			flags.StringVar(&wish.role, "role", "", "Only keys of this role.")
+			flags.StringVar(&opts.from, "from", "", "Only versions that ended on or after this `date`, such as 2026-01-31.")
+			flags.StringVar(&opts.to, "to", "", "Only versions that ended before this `date`.")
+			flags.Var(&opts.maxAge, "max-age", "Mark keys whose current version is older, such as 90d.")
+			flags.StringVar(&opts.role, "role", "", "Only keys of this role.")
 		},
-		run: func(ctx context.Context, s *session, _ []string) error { return writeAudit(ctx, s, wish) },
+		run: func(ctx context.Context, s *session, _ []string) error { return writeAudit(ctx, s, opts) },
 	}
 }
 
@@ -113,21 +113,21 @@ func dayFlag(name, text string) (string, error) {
 	return t.Format(time.RFC3339), nil
 }
 
-func writeAudit(ctx context.Context, s *session, wish *auditWish) error {
-	from, err := dayFlag("from", wish.from)
+func writeAudit(ctx context.Context, s *session, opts *auditOptions) error {
+	from, err := dayFlag("from", opts.from)
 	if err != nil {
 		return err
 	}
-	to, err := dayFlag("to", wish.to)
+	to, err := dayFlag("to", opts.to)
 	if err != nil {
 		return err
 	}
 	if from != "" && to != "" && from >= to { // both are UTC in the same form, so they compare as text
-		return wrong("-from must be a day before -to, got %s and %s", wish.from, wish.to)
+		return wrong("-from must be a day before -to, got %s and %s", opts.from, opts.to)
 	}
 	a := &audit{Made: s.Now().UTC().Truncate(time.Second), Keys: []*auditRow{}}
-	if wish.maxAge.set {
-		a.MaxAge = console.Span(wish.maxAge.Duration)
+	if opts.maxAge.set {
+		a.MaxAge = console.Span(opts.maxAge.Duration)
 	}
 	progress := s.Progress("%d keys and ends read ...")
 	defer progress.End()
@@ -139,22 +139,22 @@ func writeAudit(ctx context.Context, s *session, wish *auditWish) error {
 		}
 		a.Complete = page.Complete
 		for _, e := range page.Versions { // the oldest end first
-			if wish.role == "" || e.Role == wish.role {
+			if opts.role == "" || e.Role == opts.role {
 				last[e.KeyID] = e
 			}
 		}
 		read += len(page.Versions)
 		progress.Done(read)
 	}
-	for keys, err := range s.engine.Inventory(ctx, wish.role, true) {
+	for keys, err := range s.engine.Inventory(ctx, opts.role, true) {
 		if engine.IsMissing(err) && len(last) > 0 {
 			break // the role and its keys have been deleted
 		}
 		if err != nil {
-			return missingRole(ctx, s, wish.role, err)
+			return missingRole(ctx, s, opts.role, err)
 		}
 		for i := range keys {
-			a.Keys = append(a.Keys, wish.row(&keys[i], last[keys[i].KeyID], s.Now()))
+			a.Keys = append(a.Keys, opts.row(&keys[i], last[keys[i].KeyID], s.Now()))
 			delete(last, keys[i].KeyID)
 		}
 		read += len(keys)
@@ -178,7 +178,7 @@ func boolOrder(b bool) int {
 	return 0
 }
 
-func (w *auditWish) row(k *engine.Key, e engine.Ended, now time.Time) *auditRow {
+func (w *auditOptions) row(k *engine.Key, e engine.Ended, now time.Time) *auditRow {
 	age := now.Sub(k.Issued())
 	return &auditRow{
 		Name: cmp.Or(k.Name, k.KeyID), Role: k.Role, State: k.State, Version: k.Current, Since: k.Issued(), Days: int(age / (24 * time.Hour)),
