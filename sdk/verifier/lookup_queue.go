@@ -13,10 +13,10 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
-// strangerPause is the pause between two lookups for strangers, if several come at
+// unknownKeyPause is the pause between two lookups for unknown keys, if several come at
 // once. A lookup costs Vault as much as dozens of decisions cost here, so those who
 // come during the pause share one.
-const strangerPause = 20 * time.Millisecond
+const unknownKeyPause = 20 * time.Millisecond
 
 // subject is what a question is about: the id of a key, or the digest of a token that
 // may be imported. The other one is zero.
@@ -62,7 +62,7 @@ const (
 )
 
 // lookupQueue sends lookups, a few at a time. There is one for keys that are cached or were
-// named by the feed lately, and one for strangers, so that a flood of unknown keys does not delay known ones.
+// named by the feed lately, and one for unknown keys, so that a flood of them does not delay known ones.
 type lookupQueue struct {
 	v       *Verifier
 	senders int           // the greatest number of lookups at a time
@@ -87,7 +87,7 @@ func newLookupQueue(v *Verifier, senders, queue int, pause time.Duration) *looku
 
 // ask asks the engine about s and waits for the answer. The question is sent after the
 // call, so the answer is newer than the request. It is charged to the budget from, unless
-// paid shows that the request has paid it already. If the budget of strangers is empty, the
+// paid shows that the request has paid it already. If the budget of unknown keys is empty, the
 // engine is still asked, but answers only what it has in memory. ask returns errLimited if
 // it gets no answer because a budget is empty or too many requests wait, and an
 // ErrUnavailable if ctx ends first.
@@ -128,7 +128,7 @@ func (l *lookupQueue) join(s subject, by *charges, from *budget) (*pendingLookup
 	f := l.pending[s]
 	if f == nil {
 		paid := s == anyImport || by.pay(from, l.v.now())
-		if len(l.pending) >= l.queue || !paid && (from != &l.v.budgets.strangers || !l.v.mount.Load().fromMemory) {
+		if len(l.pending) >= l.queue || !paid && (from != &l.v.budgets.unknownKeys || !l.v.mount.Load().fromMemory) {
 			l.v.stats.limited.Add(1)
 			return nil, errLimited
 		}
@@ -146,11 +146,11 @@ func (l *lookupQueue) join(s subject, by *charges, from *budget) (*pendingLookup
 	return f, nil
 }
 
-// budgets bound how often requests that are refused may ask Vault. holders is for
-// requests with a cached secret, guessers for those with the id of a known key and
-// another secret, and strangers for the rest. An id is public, so without separate
+// budgets bound how often requests that are refused may ask Vault. knownKeys is for
+// requests with a cached secret, wrongSecrets for those with the id of a known key and
+// another secret, and unknownKeys for the rest. An id is public, so without separate
 // budgets somebody without a key could use up that of the clients.
-type budgets struct{ holders, guessers, strangers budget }
+type budgets struct{ knownKeys, wrongSecrets, unknownKeys budget }
 
 // budget bounds how many requests a second may ask and then be refused. It holds at
 // most the amount of two seconds.

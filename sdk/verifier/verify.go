@@ -192,11 +192,11 @@ func (v *Verifier) fromCache(e *entry, p *presented, now mono, unanswered bool) 
 func (v *Verifier) askAndJudge(ctx context.Context, p *presented, cached *entry, imported bool) (Result, error) {
 	noSuchID := true
 	if p.id != (keyID{}) && !imported {
-		l, from := v.unknown, &v.budgets.strangers
+		l, from := v.unknown, &v.budgets.unknownKeys
 		if cached != nil && cached.record.Find(p.digest) != nil {
-			l, from = v.known, &v.budgets.holders
+			l, from = v.known, &v.budgets.knownKeys
 		} else if cached != nil || v.namedLately(p.id) {
-			l, from = v.known, &v.budgets.guessers
+			l, from = v.known, &v.budgets.wrongSecrets
 		}
 		f, err := l.ask(ctx, subject{id: p.id}, &p.paid, from)
 		if err != nil {
@@ -209,7 +209,7 @@ func (v *Verifier) askAndJudge(ctx context.Context, p *presented, cached *entry,
 		case found:
 			if version := f.record.Find(p.digest); version != nil {
 				// It was no guess, but a version that was made a moment ago.
-				p.paid.change(&v.budgets.guessers, &v.budgets.holders, v.now())
+				p.paid.change(&v.budgets.wrongSecrets, &v.budgets.knownKeys, v.now())
 				return v.judge(ctx, f, version, p)
 			}
 			noSuchID = false
@@ -221,15 +221,15 @@ func (v *Verifier) askAndJudge(ctx context.Context, p *presented, cached *entry,
 	if p.id == (keyID{}) && !imported && v.mount.Load().noImports {
 		// Only an imported token can have this form, and the last answer said that
 		// there are none.
-		if f, err := v.unknown.ask(ctx, anyImport, &p.paid, &v.budgets.strangers); err != nil {
+		if f, err := v.unknown.ask(ctx, anyImport, &p.paid, &v.budgets.unknownKeys); err != nil {
 			return Result{}, err
 		} else if f.noImports {
 			return v.isNobodys(p, f, noSuchID), nil
 		}
 	}
-	l, from := v.unknown, &v.budgets.strangers
+	l, from := v.unknown, &v.budgets.unknownKeys
 	if imported {
-		l, from = v.known, &v.budgets.holders
+		l, from = v.known, &v.budgets.knownKeys
 	}
 	f, err := l.ask(ctx, subject{digest: p.digest}, &p.paid, from)
 	if err != nil {
