@@ -85,9 +85,9 @@ type Backend struct {
 	misses  *missLimiter
 	// guesses limits the guesses of imported keys at identify.
 	guesses *missLimiter
-	// strangers limits callers without a token who report leaks. It is nil until one does.
-	strangers atomic.Pointer[missLimiter]
-	metrics   *metrics.Metrics
+	// leakReportLimiter limits callers without a token who report leaks. It is nil until one does.
+	leakReportLimiter atomic.Pointer[missLimiter]
+	metrics           *metrics.Metrics
 	// count is told what requests have found, see metrics.Metrics.Count.
 	count      func(counter, role, result string, n int)
 	forwarding atomic.Pointer[forwarding]

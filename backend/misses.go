@@ -71,8 +71,8 @@ func (b *Backend) missesOf(c *call) *missLimiter {
 	return b.misses
 }
 
-// stranger names a caller without a token, by the path and the address from which it asks.
-func (c *call) stranger() string {
+// anonymousCaller names a caller without a token, by the path and the address from which it asks.
+func (c *call) anonymousCaller() string {
 	if c.req.Connection == nil {
 		return c.req.Path
 	}
@@ -83,10 +83,10 @@ func (c *call) stranger() string {
 	return c.req.Path + " from " + from
 }
 
-// admitStranger counts a request without a token as a read of storage that finds nothing. The limit
+// limitAnonymous counts a request without a token as a read of storage that finds nothing. The limit
 // holds for each address, so that a flood from one does not keep out all.
-func (b *Backend) admitStranger(c *call) error {
-	c.who = c.stranger()
+func (b *Backend) limitAnonymous(c *call) error {
+	c.who = c.anonymousCaller()
 	if err := b.misses.check(c.who); err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ unknown code, and sends an event.`,
 var errNoClaim = badInput("code is not a claim that can be redeemed: it is unknown, was redeemed before, its time is over, or a newer one has replaced it")
 
 func (b *Backend) claim(ctx context.Context, c *call) (*logical.Response, error) {
-	if err := b.admitStranger(c); err != nil { // a code has 256 bits, so nobody can guess one
+	if err := b.limitAnonymous(c); err != nil { // a code has 256 bits, so nobody can guess one
 		return nil, err
 	}
 	request := c.req.ID

@@ -67,7 +67,7 @@ func (b *Backend) reportLeak(ctx context.Context, c *call) (*logical.Response, e
 	if err := checkWebAddress(c.text(fieldURL)); err != nil {
 		return nil, err
 	}
-	c.misses, c.who = b.strangersAt(conf.LeakRate), c.stranger()
+	c.misses, c.who = b.leakReportLimiterAt(conf.LeakRate), c.anonymousCaller()
 	lines := linesOf(c.list(fieldTokens))
 	for _, field := range []string{fieldSource, fieldURL} { // viewers read them in the incident
 		c.in.Raw[field] = redact.Text(c.text(field))
@@ -108,16 +108,16 @@ func (c *call) chargeGuesses(ctx context.Context, lines []string) {
 	}
 }
 
-// strangersAt returns the limiter for callers who report leaks. It lets each address cause
+// leakReportLimiterAt returns the limiter for callers who report leaks. It lets each address cause
 // perMinute reads that find nothing.
-func (b *Backend) strangersAt(perMinute int) *missLimiter {
+func (b *Backend) leakReportLimiterAt(perMinute int) *missLimiter {
 	limit := rate.Limit(float64(perMinute) / 60)
 	for {
-		now := b.strangers.Load()
+		now := b.leakReportLimiter.Load()
 		if now != nil && now.Rate == limit {
 			return now
 		}
-		if next := newMissLimiter(b.clock, limit, perMinute); b.strangers.CompareAndSwap(now, next) {
+		if next := newMissLimiter(b.clock, limit, perMinute); b.leakReportLimiter.CompareAndSwap(now, next) {
 			return next
 		}
 	}

@@ -151,7 +151,7 @@ func (h *holder) refusal(ctx context.Context, c *call, now time.Time) error {
 // holderOf finds the key that the caller has. That is no use, and no refusal of a client, but a
 // version that has ended raises the same alarms. There is an error for each key that the caller may not replace.
 func (b *Backend) holderOf(ctx context.Context, c *call) (*holder, error) {
-	if err := b.admitStranger(c); err != nil {
+	if err := b.limitAnonymous(c); err != nil {
 		return nil, err
 	}
 	h := &holder{addresses: make([]netip.Addr, 1, 2)}
