@@ -61,7 +61,7 @@ func (b *Backend) find(ctx context.Context, c *call, presented string, digest to
 			}
 		}
 		if k == nil {
-			if k, counted, err = b.readStranger(ctx, c, parsed.KeyID); err != nil {
+			if k, counted, err = b.readUnknownID(ctx, c, parsed.KeyID); err != nil {
 				return nil, "", err
 			}
 			if k != nil && k.Holds(digest) {
@@ -84,12 +84,12 @@ func (b *Backend) find(ctx context.Context, c *call, presented string, digest to
 // readID returns the key with an id that a caller chose, nil if there is none. Ids are random,
 // so an unknown one stays unknown: it is remembered, and costs no further read.
 func (b *Backend) readID(ctx context.Context, c *call, id string) (*keyring.Key, error) {
-	k, _, err := b.readStranger(ctx, c, id)
+	k, _, err := b.readUnknownID(ctx, c, id)
 	return k, err
 }
 
-// readStranger is readID. It also reports whether it has counted a read that found nothing.
-func (b *Backend) readStranger(ctx context.Context, c *call, id string) (k *keyring.Key, counted bool, err error) {
+// readUnknownID is readID. It also reports whether it has counted a read that found nothing.
+func (b *Backend) readUnknownID(ctx context.Context, c *call, id string) (k *keyring.Key, counted bool, err error) {
 	if c.store.MadeUp(id) || c.unknownIDs.Contains(id) {
 		return nil, false, nil
 	}
