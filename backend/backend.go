@@ -81,12 +81,12 @@ type Backend struct {
 
 	// arrived counts the requests. Requests that read very many entries pause while others
 	// arrive; see throttle.
-	arrived atomic.Uint64
-	misses  *missLimiter
+	arrived     atomic.Uint64
+	unknownKeys *unknownKeyLimiter
 	// guesses limits the guesses of imported keys at identify.
-	guesses *missLimiter
+	guesses *unknownKeyLimiter
 	// leakReportLimiter limits callers without a token who report leaks. It is nil until one does.
-	leakReportLimiter atomic.Pointer[missLimiter]
+	leakReportLimiter atomic.Pointer[unknownKeyLimiter]
 	metrics           *metrics.Metrics
 	// count is told what requests have found, see metrics.Metrics.Count.
 	count      func(counter, role, result string, n int)
@@ -105,8 +105,8 @@ func newBackend(ctx context.Context, conf *logical.BackendConfig, c clock.Clock,
 		return nil, errors.New("the engine needs a configuration")
 	}
 	counts := metrics.New(c, version.Version, version.Commit)
-	b := &Backend{clock: c, rand: random, site: os.Getenv(siteVariable), pause: sleep, misses: newMissLimiter(c, missRate, missBurst), metrics: counts, count: counts.Count}
-	b.guesses = newMissLimiter(c, guessRate, guessBurst)
+	b := &Backend{clock: c, rand: random, site: os.Getenv(siteVariable), pause: sleep, unknownKeys: newUnknownKeyLimiter(c, missRate, missBurst), metrics: counts, count: counts.Count}
+	b.guesses = newUnknownKeyLimiter(c, guessRate, guessBurst)
 	b.Backend = &framework.Backend{
 		Help:           strings.TrimSpace(backendHelp),
 		BackendType:    logical.TypeLogical,

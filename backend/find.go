@@ -93,7 +93,7 @@ func (b *Backend) readUnknownID(ctx context.Context, c *call, id string) (k *key
 	if c.store.MadeUp(id) || c.unknownIDs.Contains(id) {
 		return nil, false, nil
 	}
-	if err := b.missesOf(c).check(c.caller()); err != nil {
+	if err := b.unknownKeysOf(c).check(c.caller()); err != nil {
 		return nil, false, err
 	}
 	// The id is part of the presented token: a copy keeps the rest of the
@@ -101,7 +101,7 @@ func (b *Backend) readUnknownID(ctx context.Context, c *call, id string) (k *key
 	id = strings.Clone(id)
 	k, err = c.store.Key(ctx, id)
 	if counted = err == nil && k == nil; counted {
-		b.missesOf(c).spend(c.caller())
+		b.unknownKeysOf(c).spend(c.caller())
 		c.unknownIDs.Add(id, struct{}{})
 	}
 	return k, counted, err
@@ -116,10 +116,10 @@ func (b *Backend) readImport(ctx context.Context, c *call, d token.Digest, count
 		if counted {
 			return nil
 		}
-		return b.missesOf(c).check(c.caller())
+		return b.unknownKeysOf(c).check(c.caller())
 	})
 	if k == nil && read && !counted && err == nil {
-		b.missesOf(c).spend(c.caller())
+		b.unknownKeysOf(c).spend(c.caller())
 	}
 	return k, err
 }

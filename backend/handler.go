@@ -35,8 +35,8 @@ type call struct {
 	firsts []*usage.FirstUse
 	// silent keeps a wrong secret from counting as a refusal and from raising an alarm.
 	silent bool
-	// misses replaces Backend.misses as the limit of reads that find nothing, if it is set.
-	misses *missLimiter
+	// unknownKeys replaces Backend.unknownKeys as the limit of reads that find nothing, if it is set.
+	unknownKeys *unknownKeyLimiter
 	// guess replaces that limit for tokens that only an import can have, if it is set. It is called
 	// before each is looked up, so that the limit shows no difference between right and wrong guesses.
 	guess func() error

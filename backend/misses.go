@@ -32,19 +32,19 @@ const (
 // errTooManyMisses is returned without looking for the key that was presented.
 var errTooManyMisses = errors.New("too many unknown keys were presented by this caller: try again later")
 
-// missLimiter bounds how often a caller can make storage be read for keys that do not exist.
+// unknownKeyLimiter bounds how often a caller can make storage be read for keys that do not exist.
 // Above the limit the answer is "try again", never "refused".
-type missLimiter struct {
+type unknownKeyLimiter struct {
 	clock clock.Clock
 	*callerlimit.Limits
 }
 
-func newMissLimiter(c clock.Clock, limit rate.Limit, burst int) *missLimiter {
-	return &missLimiter{clock: c, Limits: callerlimit.New(limit, burst)}
+func newUnknownKeyLimiter(c clock.Clock, limit rate.Limit, burst int) *unknownKeyLimiter {
+	return &unknownKeyLimiter{clock: c, Limits: callerlimit.New(limit, burst)}
 }
 
 // check returns errTooManyMisses if the caller has used up its limit.
-func (m *missLimiter) check(caller string) error {
+func (m *unknownKeyLimiter) check(caller string) error {
 	if !m.Left(caller, m.clock.Now()) {
 		return errTooManyMisses
 	}
@@ -52,7 +52,7 @@ func (m *missLimiter) check(caller string) error {
 }
 
 // spend counts a read that found nothing.
-func (m *missLimiter) spend(caller string) { m.Spend(caller, m.clock.Now()) }
+func (m *unknownKeyLimiter) spend(caller string) { m.Spend(caller, m.clock.Now()) }
 
 // newSet returns a set of up to size things. The one used longest ago makes room.
 func newSet[T comparable](size int) *lru.Cache[T, struct{}] {
@@ -63,12 +63,12 @@ func newSet[T comparable](size int) *lru.Cache[T, struct{}] {
 	return set
 }
 
-// missesOf returns the limiter for the reads of a call that find nothing.
-func (b *Backend) missesOf(c *call) *missLimiter {
-	if c.misses != nil {
-		return c.misses
+// unknownKeysOf returns the limiter for the reads of a call that find nothing.
+func (b *Backend) unknownKeysOf(c *call) *unknownKeyLimiter {
+	if c.unknownKeys != nil {
+		return c.unknownKeys
 	}
-	return b.misses
+	return b.unknownKeys
 }
 
 // anonymousCaller names a caller without a token, by the path and the address from which it asks.
@@ -87,10 +87,10 @@ func (c *call) anonymousCaller() string {
 // holds for each address, so that a flood from one does not keep out all.
 func (b *Backend) limitAnonymous(c *call) error {
 	c.who = c.anonymousCaller()
-	if err := b.misses.check(c.who); err != nil {
+	if err := b.unknownKeys.check(c.who); err != nil {
 		return err
 	}
-	b.misses.spend(c.who)
+	b.unknownKeys.spend(c.who)
 	c.guess = func() error { return nil } // the request has been counted
 	return nil
 }

@@ -67,13 +67,13 @@ func (b *Backend) reportLeak(ctx context.Context, c *call) (*logical.Response, e
 	if err := checkWebAddress(c.text(fieldURL)); err != nil {
 		return nil, err
 	}
-	c.misses, c.who = b.leakReportLimiterAt(conf.LeakRate), c.anonymousCaller()
+	c.unknownKeys, c.who = b.leakReportLimiterAt(conf.LeakRate), c.anonymousCaller()
 	lines := linesOf(c.list(fieldTokens))
 	for _, field := range []string{fieldSource, fieldURL} { // viewers read them in the incident
 		c.in.Raw[field] = redact.Text(c.text(field))
 	}
 	// Above the limit, generated keys are still dealt with: a flood must not keep them accepted.
-	limited := c.misses.check(c.who)
+	limited := c.unknownKeys.check(c.who)
 	c.guess = func() error { return limited }
 	reported := cmp.Or(b.takeReport(ctx, c, lines), limited)
 	if input := (*inputError)(nil); errors.As(reported, &input) {
@@ -102,7 +102,7 @@ func (c *call) chargeGuesses(ctx context.Context, lines []string) {
 	for _, line := range lines {
 		for _, presented := range tokensOn(line) {
 			if guessable(presented) {
-				c.misses.Overdraw(c.who, c.misses.clock.Now())
+				c.unknownKeys.Overdraw(c.who, c.unknownKeys.clock.Now())
 			}
 		}
 	}
@@ -110,14 +110,14 @@ func (c *call) chargeGuesses(ctx context.Context, lines []string) {
 
 // leakReportLimiterAt returns the limiter for callers who report leaks. It lets each address cause
 // perMinute reads that find nothing.
-func (b *Backend) leakReportLimiterAt(perMinute int) *missLimiter {
+func (b *Backend) leakReportLimiterAt(perMinute int) *unknownKeyLimiter {
 	limit := rate.Limit(float64(perMinute) / 60)
 	for {
 		now := b.leakReportLimiter.Load()
 		if now != nil && now.Rate == limit {
 			return now
 		}
-		if next := newMissLimiter(b.clock, limit, perMinute); b.leakReportLimiter.CompareAndSwap(now, next) {
+		if next := newUnknownKeyLimiter(b.clock, limit, perMinute); b.leakReportLimiter.CompareAndSwap(now, next) {
 			return next
 		}
 	}

@@ -114,7 +114,7 @@ func TestTheLimitOfHoldersConfirmsNoGuess(t *testing.T) {
 	m := newMount(t)
 	m.role(object{"self_rotation": true})
 	m.key("weak", object{fieldImportKey: weakImport})
-	m.misses = newMissLimiter(m.clock, 1, 1)
+	m.unknownKeys = newUnknownKeyLimiter(m.clock, 1, 1)
 	for _, guess := range []string{weakImport, "winter2019winter2019"} {
 		m.clock.Advance(time.Second)
 		m.refused(badStatus, logical.UpdateOperation, "lookup-self", object{fieldAPIKey: guess})
