@@ -39,7 +39,7 @@ func (b *Backend) extendKey(ctx context.Context, c *call) (*logical.Response, er
 	if err != nil {
 		return nil, err
 	}
-	return b.verb(ctx, c, func(k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
+	return b.applyTransition(ctx, c, func(k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
 		by := r.OverlapPeriod
 		if d := c.optionalDuration(fieldOverlapPeriod); d != nil {
 			by = *d

@@ -38,7 +38,7 @@ func (b *Backend) promoteKey(ctx context.Context, c *call) (*logical.Response, e
 	if err != nil {
 		return nil, err
 	}
-	return b.verb(ctx, c, func(k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
+	return b.applyTransition(ctx, c, func(k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
 		kept := lifecycle.KeepPlaintext(k, r)
 		next, err := kept.Promote(cause, r.Policy(), c.number(fieldVersion))
 		if err == nil {

@@ -33,7 +33,7 @@ newer version.`,
 }
 
 func (b *Backend) retireKey(ctx context.Context, c *call) (*logical.Response, error) {
-	return b.verb(ctx, c, func(k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
+	return b.applyTransition(ctx, c, func(k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
 		number, force, judged := c.number(fieldVersion), c.flag(fieldForce), keyring.Drained{}
 		for i := range k.Versions {
 			if v := &k.Versions[i]; !force && (number == 0 || number == v.Number) && v.StateAt(k.Now(cause.Now)) == keyring.StateRetiring {

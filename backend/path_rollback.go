@@ -45,7 +45,7 @@ func (b *Backend) rollbackKey(ctx context.Context, c *call) (*logical.Response, 
 	if err != nil {
 		return nil, err
 	}
-	return b.verb(ctx, c, func(k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
+	return b.applyTransition(ctx, c, func(k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
 		next, err := k.Rollback(cause, r.Policy(), keyring.RollbackOptions{
 			Version: c.number(fieldVersion), Overlap: r.OverlapPeriod,
 			RevokeNewer: c.flag(fieldRevokeNewer), Force: c.flag(fieldForce),
