@@ -67,7 +67,7 @@ func (b *Backend) identify(ctx context.Context, c *call) (*logical.Response, err
 	if err != nil {
 		return nil, err
 	}
-	found, err := b.whoseWithinLimit(ctx, c)
+	found, err := b.requestedKeyWithinLimit(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -147,28 +147,28 @@ func (c *call) queryToIdentify() (record.Query, error) {
 	return p.query, nil
 }
 
-// whoseWithinLimit is whose with a limit for guesses of imported keys. Above it, a right guess is
+// requestedKeyWithinLimit is requestedKey with a limit for guesses of imported keys. Above it, a right guess is
 // refused like a wrong one.
-func (b *Backend) whoseWithinLimit(ctx context.Context, c *call) (identified, error) {
+func (b *Backend) requestedKeyWithinLimit(ctx context.Context, c *call) (identified, error) {
 	imports, err := c.store.HasImports(ctx)
 	if err != nil {
 		return identified{}, err
 	}
 	if guess := c.has(fieldSHA256) || c.has(fieldAPIKey) && guessable(c.text(fieldAPIKey)); !imports || !guess {
-		return b.whose(ctx, c)
+		return b.requestedKey(ctx, c)
 	}
 	if err := b.guesses.check(c.caller()); err != nil {
 		return identified{}, err
 	}
-	found, err := b.whose(ctx, c)
+	found, err := b.requestedKey(ctx, c)
 	if found.key == nil || found.code != "" {
 		b.guesses.Overdraw(c.caller(), b.clock.Now())
 	}
 	return found, err
 }
 
-// whose finds the key that a request is about.
-func (b *Backend) whose(ctx context.Context, c *call) (identified, error) {
+// requestedKey finds the key that a request is about.
+func (b *Backend) requestedKey(ctx context.Context, c *call) (identified, error) {
 	given := ""
 	for _, field := range []string{fieldAPIKey, fieldSHA256, fieldName, fieldKeyID} {
 		if !c.has(field) {
@@ -181,7 +181,7 @@ func (b *Backend) whose(ctx context.Context, c *call) (identified, error) {
 	}
 	switch given {
 	case fieldAPIKey:
-		return b.whoseToken(ctx, c, c.text(fieldAPIKey))
+		return b.keyOfToken(ctx, c, c.text(fieldAPIKey))
 	case fieldSHA256:
 		digest, err := token.ParseDigest(c.text(fieldSHA256))
 		if err != nil {
@@ -262,9 +262,9 @@ func tookOver(v, older *keyring.Version) bool {
 	return v.SupersededBy == 0 || older.SupersededBy != 0
 }
 
-// whoseToken finds the key of a token as verify does. If no key has the token as a secret, it
+// keyOfToken finds the key of a token as verify does. If no key has the token as a secret, it
 // returns the key whose id is in it.
-func (b *Backend) whoseToken(ctx context.Context, c *call, presented string) (identified, error) {
+func (b *Backend) keyOfToken(ctx context.Context, c *call, presented string) (identified, error) {
 	c.silent = true
 	k, digest, code, err := b.findPasted(ctx, c, presented)
 	if err != nil || k != nil {
@@ -272,7 +272,7 @@ func (b *Backend) whoseToken(ctx context.Context, c *call, presented string) (id
 	}
 	if words := strings.Fields(token.Unwrap(presented)); len(words) > 1 && strings.EqualFold(words[len(words)-2], "Bearer") {
 		c.warn("the api_key was taken from behind the word Bearer, which is no part of it: verify refuses it with that word")
-		return b.whoseToken(ctx, c, words[len(words)-1])
+		return b.keyOfToken(ctx, c, words[len(words)-1])
 	}
 	parts := strings.Split(token.Unwrap(presented), "_")
 	for i := len(parts) - 1; i > 0 && i > len(parts)-4; i-- {
