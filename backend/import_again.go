@@ -34,10 +34,10 @@ func (c *call) sameAsImported(ctx context.Context, k *keyring.Key, result map[st
 	if err != nil {
 		return err
 	}
-	if err := c.sameOrigin(k); err != nil {
+	if err := c.checkRoleAndImport(k); err != nil {
 		return err
 	}
-	if err := c.sameTerms(k, r); err != nil {
+	if err := c.checkSettings(k, r); err != nil {
 		return err
 	}
 	digest, err := c.importedDigest()
@@ -132,9 +132,9 @@ func importedVersion(k *keyring.Key, d token.Digest, now time.Time) (int, keyrin
 	return 0, keyring.StateRetired
 }
 
-// sameTerms returns an error if a field that the request gives, and that can be changed,
+// checkSettings returns an error if a field that the request gives, and that can be changed,
 // differs from the key.
-func (c *call) sameTerms(k *keyring.Key, r *role.Role) error {
+func (c *call) checkSettings(k *keyring.Key, r *role.Role) error {
 	end, err := c.keyEnd()
 	if err != nil {
 		return err

@@ -179,7 +179,7 @@ func (b *Backend) tryChangeKey(ctx context.Context, c *call, id string) error {
 		defer c.store.RLockRoles(found.Role, c.text(fieldRole))()
 		to, err = b.targetRole(ctx, c, found)
 	} else {
-		err = c.sameOrigin(found)
+		err = c.checkRoleAndImport(found)
 	}
 	if err != nil {
 		return err
@@ -268,9 +268,9 @@ func scopesToCheck(c *call, next *keyring.Key) *[]string {
 	return nil
 }
 
-// sameOrigin returns an error if the request gives another role or import than the key has. The
+// checkRoleAndImport returns an error if the request gives another role or import than the key has. The
 // same ones are accepted, so that a write can be repeated.
-func (c *call) sameOrigin(k *keyring.Key) error {
+func (c *call) checkRoleAndImport(k *keyring.Key) error {
 	if c.has(fieldRole) && c.text(fieldRole) != k.Role {
 		return badInput("role cannot be changed by an import or a creation: key %q has role %q. To move it, write only role to keys/%s", k.Name, k.Role, k.Name)
 	}
