@@ -93,7 +93,7 @@ func (b *Backend) decideIncident(ctx context.Context, c *call, i *incident.Incid
 		c.warnOfKept(i, cause)
 		return b.workedOn(ctx, c, i)
 	}
-	now := c.cut(i)
+	now := c.incidentCutoff(i)
 	i, err = c.incidents.Change(ctx, i.ID, func(i *incident.Incident) error {
 		if i.Mode != incident.Decide {
 			return badInput("incident %q was decided before, as %s: open another one for what is to be done beside that", i.ID, i.Mode)

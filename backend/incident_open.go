@@ -48,7 +48,7 @@ func (b *Backend) openIncident(ctx context.Context, c *call, cause keyring.Cause
 
 // beginIncident stores a new incident, and begins its work unless that waits for a decision.
 func (b *Backend) beginIncident(ctx context.Context, c *call, i *incident.Incident, mode incident.Mode, affected *affected) (*logical.Response, error) {
-	i.Opened = c.cut(i)
+	i.Opened = c.incidentCutoff(i)
 	i.Timeline.Add(i.Opened, i.Actor, "opened for "+affected.text)
 	if i.Mode = mode; mode != incident.Decide {
 		i.Start(mode, i.Opened, i.Actor)
@@ -63,14 +63,14 @@ func (b *Backend) beginIncident(ctx context.Context, c *call, i *incident.Incide
 	return b.workedOn(ctx, c, stored)
 }
 
-// cut returns the time that separates the versions which an incident affects from those made
-// later. If it is about a role, cut first waits until keys of the role that are being made are
+// incidentCutoff returns the time that separates the versions which an incident affects from those made
+// later. If it is about a role, it first waits until keys of the role that are being made are
 // stored.
-func (c *call) cut(i *incident.Incident) time.Time {
+func (c *call) incidentCutoff(i *incident.Incident) time.Time {
 	if i.Role != "" {
 		defer c.store.LockRole(i.Role)()
 	}
-	return c.store.Cut()
+	return c.store.Cutoff()
 }
 
 // readMode returns the mode that the request gives, and sets the overlap of i.

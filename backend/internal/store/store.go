@@ -47,8 +47,8 @@ type Store struct {
 	*shared
 	entries
 	clock clock.Clock
-	// cut is the time that Cut returned last.
-	cut atomic.Pointer[time.Time]
+	// cutoff is the time that Cutoff returned last.
+	cutoff atomic.Pointer[time.Time]
 
 	mountMu sync.RWMutex
 	mount   mountState
@@ -138,11 +138,11 @@ func (s *Store) Invalidate(path string) {
 // stampedTime returns t as it is stored and shown: in UTC and whole milliseconds.
 func stampedTime(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
 
-// Now returns the time to record for a transition. It is later than the last Cut, unless
+// Now returns the time to record for a transition. It is later than the last Cutoff, unless
 // the clock was set back.
 func (s *Store) Now() time.Time {
 	now := stampedTime(s.clock.Now())
-	if cut := s.cut.Load(); cut != nil && !now.After(*cut) && cut.Sub(now) < time.Second {
+	if cut := s.cutoff.Load(); cut != nil && !now.After(*cut) && cut.Sub(now) < time.Second {
 		return cut.Add(time.Millisecond) // else the clock was set back
 	}
 	return now
@@ -154,10 +154,10 @@ func (s *Store) Now() time.Time {
 // a key is still judged by the latest time that was recorded.
 func (s *Store) CorrectedNow() time.Time { return stampedTime(s.Wall.Bound(s.Now())) }
 
-// Cut returns the present time. Now returns only later times after that, so that the result
+// Cutoff returns the present time. Now returns only later times after that, so that the result
 // separates what was made before from what is made later.
-func (s *Store) Cut() time.Time {
+func (s *Store) Cutoff() time.Time {
 	now := s.Now()
-	s.cut.Store(&now)
+	s.cutoff.Store(&now)
 	return now
 }
