@@ -50,9 +50,9 @@ const (
 
 // Storage keeps the names of the processes that took charge.
 type Storage interface {
-	Charges(ctx context.Context) ([]string, error)
-	PutCharge(ctx context.Context, name string) error
-	DropCharge(ctx context.Context, name string) error
+	FenceEntries(ctx context.Context) ([]string, error)
+	PutFenceEntry(ctx context.Context, name string) error
+	DropFenceEntry(ctx context.Context, name string) error
 }
 
 // WriteAccess records whether storage accepts the writes of this node. It is made before the
@@ -193,7 +193,7 @@ func (f *Fence) look(l *look) {
 // among them. If this one is not in the list, it takes charge.
 func (f *Fence) judge(ctx context.Context) (over bool, err error) {
 	defer panics.Recover(&err)
-	names, err := f.storage.Charges(ctx)
+	names, err := f.storage.FenceEntries(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -226,7 +226,7 @@ func (f *Fence) judge(ctx context.Context) (over bool, err error) {
 	// This also restores an entry that is gone, because a snapshot from before was
 	// restored, and ends a doubt.
 	mine, refused := nameOf(number, f.boot), f.refused.Load()
-	if err := f.storage.PutCharge(ctx, mine); err != nil {
+	if err := f.storage.PutFenceEntry(ctx, mine); err != nil {
 		return false, err
 	}
 	f.settled.Store(refused)
@@ -247,7 +247,7 @@ func (f *Fence) Tidy(ctx context.Context) {
 	f.older = nil
 	f.mu.Unlock()
 	for _, name := range older {
-		if err := f.storage.DropCharge(ctx, name); err != nil {
+		if err := f.storage.DropFenceEntry(ctx, name); err != nil {
 			f.logger.Debug("the entries of former processes could not be removed from storage; this is tried again at the next start", "error", err)
 			return
 		}

@@ -29,7 +29,7 @@ type names struct {
 	beforeFirstWrite func()
 }
 
-func (n *names) Charges(ctx context.Context) ([]string, error) {
+func (n *names) FenceEntries(ctx context.Context) ([]string, error) {
 	n.mu.Lock()
 	n.lists++
 	hang, panics := n.hang, n.panics
@@ -46,7 +46,7 @@ func (n *names) Charges(ctx context.Context) ([]string, error) {
 	return slices.Clone(n.all), errors.Join(n.noList, ctx.Err())
 }
 
-func (n *names) PutCharge(_ context.Context, name string) error {
+func (n *names) PutFenceEntry(_ context.Context, name string) error {
 	if do := n.beforeFirstWrite; do != nil {
 		n.beforeFirstWrite = nil
 		do()
@@ -61,7 +61,7 @@ func (n *names) PutCharge(_ context.Context, name string) error {
 	return nil
 }
 
-func (n *names) DropCharge(_ context.Context, name string) error {
+func (n *names) DropFenceEntry(_ context.Context, name string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.noWrite != nil {

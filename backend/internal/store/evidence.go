@@ -30,5 +30,5 @@ func (s *Store) MissesEvidence(ctx context.Context, t time.Time) error {
 // AllKeptEvidence reports whether every process that took charge, and is still listed,
 // keeps evidence of the versions that end. An older plugin does not.
 func (s *Store) AllKeptEvidence(ctx context.Context) (bool, error) {
-	return s.allInCharge(ctx, func(c charge) bool { return c.Evidence })
+	return s.allInCharge(ctx, func(c fenceEntry) bool { return c.Evidence })
 }

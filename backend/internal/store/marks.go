@@ -117,7 +117,7 @@ func (s *Store) CheckMarks(ctx context.Context) error {
 	marked := !s.marks.broken.Load()
 	if marked {
 		var err error
-		if marked, err = s.allInCharge(ctx, func(c charge) bool { return c.Marks }); err != nil {
+		if marked, err = s.allInCharge(ctx, func(c fenceEntry) bool { return c.Marks }); err != nil {
 			return err
 		}
 	}

@@ -102,7 +102,7 @@ func TestMadeUpIDsAreKnownByTheirMarks(t *testing.T) {
 		}
 	}
 	right("in a new mount")
-	if err := w.store.PutCharge(t.Context(), "0000000001-a"); err != nil {
+	if err := w.store.PutFenceEntry(t.Context(), "0000000001-a"); err != nil {
 		t.Fatal(err)
 	}
 	w.restart()
@@ -256,7 +256,7 @@ func TestMarksAreUsedOnlyOnceItIsStoredWhoWasInCharge(t *testing.T) {
 		}
 		w.faulty.Heal()
 		if err == nil {
-			if err := w.store.DropCharge(t.Context(), "0000000002-b"); err != nil {
+			if err := w.store.DropFenceEntry(t.Context(), "0000000002-b"); err != nil {
 				t.Fatal(err)
 			}
 		}

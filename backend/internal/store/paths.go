@@ -28,7 +28,7 @@ const (
 	reportsPath    = "reports"
 	workPrefix     = "work/"
 	donePrefix     = "done/"
-	chargePrefix   = "charge/"
+	fencePrefix    = "charge/"
 	endedPrefix    = "ended/"
 	evidencePrefix = "evidence/"
 
