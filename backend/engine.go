@@ -119,7 +119,7 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 	if _, err := s.Config(ctx); err != nil {
 		logger.Warn("the configuration could not be read; until it is, no client networks are kept", "error", err)
 	}
-	underWay := jobs.NewUnderWay(s)
+	underWay := jobs.NewRunningJobs(s)
 	if writable {
 		if err := underWay.Open(ctx); err != nil {
 			return nil, err

@@ -94,8 +94,8 @@ func (b *Backend) listRollovers(ctx context.Context, c *call) (*logical.Response
 	if err != nil {
 		return nil, err
 	}
-	slices.SortFunc(under, func(a, b underWay) int { return a.compare(&b, order) })
-	names, byName, counts := make([]string, len(under)), make(map[string]*underWay, len(under)), map[string]int{}
+	slices.SortFunc(under, func(a, b rolloverInProgress) int { return a.compare(&b, order) })
+	names, byName, counts := make([]string, len(under)), make(map[string]*rolloverInProgress, len(under)), map[string]int{}
 	var doubtful []string
 	for i := range under {
 		u := &under[i]
@@ -108,7 +108,7 @@ func (b *Backend) listRollovers(ctx context.Context, c *call) (*logical.Response
 	if names, err = c.page(names); err != nil {
 		return nil, err
 	}
-	info, ids := map[string]any{}, map[string]*underWay{}
+	info, ids := map[string]any{}, map[string]*rolloverInProgress{}
 	for _, name := range names[:min(len(names), maxItems)] {
 		u := byName[name]
 		info[name], ids[u.key.ID] = response.Data(u.info()), u
@@ -136,7 +136,7 @@ func (b *Backend) listRollovers(ctx context.Context, c *call) (*logical.Response
 }
 
 // rollovers returns the keys whose clients are changing to a new version.
-func (c *call) rollovers(ctx context.Context) ([]underWay, error) {
+func (c *call) rollovers(ctx context.Context) ([]rolloverInProgress, error) {
 	ids, err := c.store.Rollovers(ctx)
 	if err != nil {
 		return nil, err
@@ -145,14 +145,14 @@ func (c *call) rollovers(ctx context.Context) ([]underWay, error) {
 	if err != nil {
 		return nil, err
 	}
-	under, now := make([]underWay, 0, len(ids)), c.store.Now()
+	under, now := make([]rolloverInProgress, 0, len(ids)), c.store.Now()
 	for i, id := range ids {
 		if members[i].damaged {
 			c.logger.Error("the stored entry of a key is damaged; its rollover is missing from the list", "key_id", id)
 			continue
 		}
 		if k := members[i].key; k != nil && k.RollingOver() {
-			under = append(under, underWay{rollover.Recorded(k, now), k, k.NextEnd(now)})
+			under = append(under, rolloverInProgress{rollover.Recorded(k, now), k, k.NextEnd(now)})
 			continue
 		}
 		// A crash has left this entry. If it cannot be deleted now, the next request tries again.
@@ -161,21 +161,21 @@ func (c *call) rollovers(ctx context.Context) ([]underWay, error) {
 	return under, nil
 }
 
-// underWay is the summary of a key in the list of rollovers, with the worst of its rollovers. ends is when its next
+// rolloverInProgress is the summary of a key in the list of rollovers, with the worst of its rollovers. ends is when its next
 // old version ends, zero if no end is set.
-type underWay struct {
+type rolloverInProgress struct {
 	rollover.Judgement
 	key  *keyring.Key
 	ends time.Time
 }
 
-func (u *underWay) info() response.RolloverInfo {
+func (u *rolloverInProgress) info() response.RolloverInfo {
 	return response.RolloverInfo{From: u.From, Health: string(u.Report.Status), Deadline: u.Deadline}
 }
 
 // compare orders keys by health if order says so, then by their ends, those without one last, and
 // then by name.
-func (u *underWay) compare(o *underWay, order string) int {
+func (u *rolloverInProgress) compare(o *rolloverInProgress, order string) int {
 	byName := strings.Compare(u.key.Name, o.key.Name)
 	if order == sortByName {
 		return byName

@@ -26,7 +26,7 @@ import (
 
 // Bulk runs the bulk jobs of one mount.
 type Bulk struct {
-	*UnderWay
+	*RunningJobs
 	keeper *lifecycle.Keeper
 	logger hclog.Logger
 
@@ -37,8 +37,8 @@ type Bulk struct {
 }
 
 // NewBulk returns a Bulk for the unfinished jobs of keeper's mount.
-func NewBulk(jobs *UnderWay, keeper *lifecycle.Keeper, logger hclog.Logger) *Bulk {
-	return &Bulk{UnderWay: jobs, keeper: keeper, logger: logger, stepping: semaphore.NewWeighted(1)}
+func NewBulk(jobs *RunningJobs, keeper *lifecycle.Keeper, logger hclog.Logger) *Bulk {
+	return &Bulk{RunningJobs: jobs, keeper: keeper, logger: logger, stepping: semaphore.NewWeighted(1)}
 }
 
 // workID returns the id under which the last job of this kind for a role is stored.

@@ -81,7 +81,7 @@ func openFixture(t *testing.T, memory *storetest.Memory, c *clock.Manual) *fixtu
 		Unqueued:  worker.NewQueue[string](worker.New("events", logger), lifecycle.MaxUnqueuedKeys), Outbox: noOutbox{}, JobOver: func(string) bool { return false },
 	}
 	uses.Recover(t.Context())
-	f.ticker, f.bulk = NewTicker(f.keeper, logger, func(Run) {}), NewBulk(NewUnderWay(s), f.keeper, logger)
+	f.ticker, f.bulk = NewTicker(f.keeper, logger, func(Run) {}), NewBulk(NewRunningJobs(s), f.keeper, logger)
 	return f
 }
 

@@ -9,9 +9,9 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 )
 
-// UnderWay has the bulk jobs of one mount that are not finished. It is made before the keeper,
+// RunningJobs has the bulk jobs of one mount that are not finished. It is made before the keeper,
 // which asks it whether a job is over.
-type UnderWay struct {
+type RunningJobs struct {
 	store *store.Store
 
 	mu sync.Mutex
@@ -20,18 +20,18 @@ type UnderWay struct {
 	jobs map[string]*Job
 }
 
-// NewUnderWay returns the unfinished jobs in s. It touches no storage.
-func NewUnderWay(s *store.Store) *UnderWay { return &UnderWay{store: s} }
+// NewRunningJobs returns the unfinished jobs in s. It touches no storage.
+func NewRunningJobs(s *store.Store) *RunningJobs { return &RunningJobs{store: s} }
 
 // Open finds the jobs that an earlier process has left under way.
-func (u *UnderWay) Open(ctx context.Context) error {
+func (u *RunningJobs) Open(ctx context.Context) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.open(ctx)
 }
 
 // open does what Open does. The caller holds mu.
-func (u *UnderWay) open(ctx context.Context) error {
+func (u *RunningJobs) open(ctx context.Context) error {
 	if u.jobs != nil {
 		return nil
 	}
@@ -48,7 +48,7 @@ func (u *UnderWay) open(ctx context.Context) error {
 }
 
 // Over reports whether the job with this Job.ID is known to be over. It touches no storage.
-func (u *UnderWay) Over(job string) bool {
+func (u *RunningJobs) Over(job string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, j := range u.jobs {
@@ -60,7 +60,7 @@ func (u *UnderWay) Over(job string) bool {
 }
 
 // current returns a copy of the unfinished job with this workID, or nil.
-func (u *UnderWay) current(ctx context.Context, id string) (*Job, error) {
+func (u *RunningJobs) current(ctx context.Context, id string) (*Job, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	job, err := u.load(ctx, id)
@@ -71,7 +71,7 @@ func (u *UnderWay) current(ctx context.Context, id string) (*Job, error) {
 }
 
 // load returns the unfinished job with this workID, or nil. The caller holds mu.
-func (u *UnderWay) load(ctx context.Context, id string) (*Job, error) {
+func (u *RunningJobs) load(ctx context.Context, id string) (*Job, error) {
 	if err := u.open(ctx); err != nil {
 		return nil, err
 	}
