@@ -38,12 +38,12 @@ func (f *feedState) beforeResetAt(now mono) []*feedState {
 	return slices.DeleteFunc(slices.Clone(f.beforeReset), func(past *feedState) bool { return now >= past.good })
 }
 
-// bridges reports whether e is accepted at now if Vault does not answer a lookup: the feed has confirmed the
+// acceptedOffline reports whether e is accepted at now if Vault does not answer a lookup: the feed has confirmed the
 // record less than MaxStale ago, and has not named its key or role since. The record may be from before a reset. It
 // may also be too old to be used otherwise, until the feed is well again for recordLife.
-func (f *feedState) bridges(e *entry, now mono) bool {
+func (f *feedState) acceptedOffline(e *entry, now mono) bool {
 	if e.age.generation() != f.generation {
-		return slices.ContainsFunc(f.beforeReset, func(past *feedState) bool { return past.bridges(e, now) })
+		return slices.ContainsFunc(f.beforeReset, func(past *feedState) bool { return past.acceptedOffline(e, now) })
 	}
 	young := f.lost || e.age.fetched() >= f.oldest || now < f.back+mono(recordLife)
 	return young && now < f.good && !e.stale.Load() && !e.role.outdated.Load()

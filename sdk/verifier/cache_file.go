@@ -429,7 +429,7 @@ func (c *cacheFile) snapshot(w io.Writer, f *feedState, boot string) error {
 		if err != nil {
 			return err
 		}
-		if e.age.generation() == f.generation && f.bridges(e, f.sent) {
+		if e.age.generation() == f.generation && f.acceptedOffline(e, f.sent) {
 			err = write(&cacheLine{Record: e.record, Seq: e.seq})
 		}
 	}

@@ -163,7 +163,7 @@ func (v *Verifier) withTimeout(ctx context.Context) (context.Context, context.Ca
 func (v *Verifier) fromCache(e *entry, p *presented, now mono, unanswered bool) (Result, bool) {
 	f := v.feed.Load()
 	usable := now < f.good && e.usable(f)
-	if !usable && !((unanswered || f.lost) && f.bridges(e, now)) {
+	if !usable && !((unanswered || f.lost) && f.acceptedOffline(e, now)) {
 		return Result{}, false
 	}
 	version := e.record.Find(p.digest)
