@@ -29,7 +29,7 @@ type keyPage struct {
 	Worried  bool
 	Moved    int
 	Rolling  bool
-	*lanes
+	*versionChart
 	Sources []sourceRow
 	Columns []int // the numbers of the versions for which Sources has a column
 	History []happening
@@ -117,7 +117,7 @@ func (s *server) key(ctx context.Context, q *question) (any, error) {
 			p.Health = "Leaked"
 		}
 	}
-	p.lanes = s.drawLanes(k.Versions, use)
+	p.versionChart = s.drawVersions(k.Versions, use)
 	p.Columns, p.Sources = s.sources(k, use, left)
 	p.History, p.Old = s.happenings(past)
 	p.Actions = s.actions(k, id, rollover)

@@ -10,20 +10,20 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
 )
 
-// lanes is the picture of a key. It has a lane for each version, all on the same axis of
+// versionChart is the picture of a key. It has a row for each version, all on the same axis of
 // time, so that one sees which versions were accepted together and who used which.
-type lanes struct {
-	Lanes []lane
+type versionChart struct {
+	Rows []chartRow
 	// From and To are the ends of the axis. Now is the place of the present time on it, in
 	// percent.
 	From, To moment
 	Now      float64
-	// More is the number of versions without a lane, because they ended long ago.
+	// More is the number of versions without a row, because they ended long ago.
 	More int
 }
 
-// lane is a version with its past and future states as bars, and its accepted uses.
-type lane struct {
+// chartRow is a version with its past and future states as bars, and its accepted uses.
+type chartRow struct {
 	Version int
 	State   string
 	// Words says what the bars show.
@@ -41,8 +41,8 @@ type bar struct {
 }
 
 const (
-	// mostLanes is how many versions are drawn.
-	mostLanes = 5
+	// maxChartRows is how many versions are drawn.
+	maxChartRows = 5
 	// pastMost bounds the part of the axis before now, because uses are known for this
 	// long.
 	pastMost = 30 * 24 * time.Hour
@@ -81,8 +81,8 @@ func life(v *engine.Version, all []engine.Version, now time.Time) (spans []span)
 	return spans
 }
 
-// drawLanes draws the versions of a key, newest first, with their use as far as it is known.
-func (s *server) drawLanes(versions []engine.Version, use map[int]engine.Usage) *lanes {
+// drawVersions draws the versions of a key, newest first, with their use as far as it is known.
+func (s *server) drawVersions(versions []engine.Version, use map[int]engine.Usage) *versionChart {
 	now := s.now()
 	// The axis shows the whole time in which versions are accepted, and as much time before
 	// it, so that one sees how it was before the rollover.
@@ -106,17 +106,17 @@ func (s *server) drawLanes(versions []engine.Version, use map[int]engine.Usage) 
 	to = to.Add(time.Duration(float64(to.Sub(from)) * margin))
 	at := func(t time.Time) float64 { return 100 * float64(t.Sub(from)) / float64(to.Sub(from)) }
 
-	l := &lanes{From: s.at(from), To: s.at(to), Now: at(now)}
+	l := &versionChart{From: s.at(from), To: s.at(to), Now: at(now)}
 	busiest := int64(1)
 	for i := range versions {
 		v := &versions[i]
-		drawn := lane{Version: v.Number, State: v.State, Words: s.said(v)}
+		drawn := chartRow{Version: v.Number, State: v.State, Words: s.said(v)}
 		for _, part := range lives[i] {
 			if begin, end := maxTime(part.from, from), part.to; !end.Before(begin) {
 				drawn.Bars = append(drawn.Bars, bar{X: at(begin), Width: max(at(end)-at(begin), leastWidth), Kind: part.kind})
 			}
 		}
-		if len(drawn.Bars) == 0 || len(l.Lanes) == mostLanes {
+		if len(drawn.Bars) == 0 || len(l.Rows) == maxChartRows {
 			l.More++
 			continue
 		}
@@ -139,9 +139,9 @@ func (s *server) drawLanes(versions []engine.Version, use map[int]engine.Usage) 
 			drawn.Uses = append(drawn.Uses, bar{X: begin, Width: max(at(end)-begin, leastWidth), Height: float64(n)})
 		}
 		slices.SortFunc(drawn.Uses, func(a, b bar) int { return cmp.Compare(a.X, b.X) })
-		l.Lanes = append(l.Lanes, drawn)
+		l.Rows = append(l.Rows, drawn)
 	}
-	for _, drawn := range l.Lanes {
+	for _, drawn := range l.Rows {
 		for i := range drawn.Uses {
 			u := &drawn.Uses[i]
 			u.Height = max(useHeight*u.Height/float64(busiest), 1) // a single use must be visible beside thousands
@@ -179,13 +179,13 @@ func maxTime(times ...time.Time) time.Time { return slices.MaxFunc(times, time.T
 // The labels of the axis are left out if they would overlap with "now".
 
 // RoomBefore reports whether there is room for the label at the beginning.
-func (l *lanes) RoomBefore() bool { return l.Now > 30 }
+func (l *versionChart) RoomBefore() bool { return l.Now > 30 }
 
 // RoomAfter reports whether there is room for the label at the end.
-func (l *lanes) RoomAfter() bool { return l.Now < 70 }
+func (l *versionChart) RoomAfter() bool { return l.Now < 70 }
 
 // NowAnchor returns the alignment that keeps "now" inside the picture.
-func (l *lanes) NowAnchor() string {
+func (l *versionChart) NowAnchor() string {
 	switch {
 	case l.Now < 10:
 		return "start"
@@ -196,7 +196,7 @@ func (l *lanes) NowAnchor() string {
 }
 
 // Axis returns a label for the axis: the day, or the time of day if the axis is short.
-func (l *lanes) Axis(m moment) string {
+func (l *versionChart) Axis(m moment) string {
 	if l.To.time.Sub(l.From.time) < 48*time.Hour {
 		return m.Clock()
 	}

@@ -47,9 +47,9 @@ func TestABarIsWhatAVersionWas(t *testing.T) {
 			{Number: 1, State: "revoked", Created: at(-9000), Activated: at(-9000), Ended: at(-5000)},
 		}, "2 active"},
 	} {
-		l := s.drawLanes(tt.versions, nil)
+		l := s.drawVersions(tt.versions, nil)
 		var got []string
-		for _, drawn := range l.Lanes {
+		for _, drawn := range l.Rows {
 			text := string(rune('0' + drawn.Version))
 			end := 0.0
 			for _, b := range drawn.Bars {
@@ -75,11 +75,11 @@ func TestUsesAreDrawnWhereTheVersionWas(t *testing.T) {
 	s := &server{now: func() time.Time { return now }}
 	at := func(minutes int) time.Time { return now.Add(time.Duration(minutes) * time.Minute) }
 	used := engine.Usage{Sources: map[string]engine.SourceUsage{"eu": {Hours: map[time.Time]int64{now.Truncate(time.Hour): 6}}}}
-	l := s.drawLanes([]engine.Version{
+	l := s.drawVersions([]engine.Version{
 		{Number: 2, State: "active", Created: at(-3), Activated: at(-3)},
 		{Number: 1, State: "retired", Created: at(-8), Activated: at(-8), SupersededBy: 2, Ended: at(-2)},
 	}, map[int]engine.Usage{1: used, 2: used})
-	for _, drawn := range l.Lanes {
+	for _, drawn := range l.Rows {
 		first, last := drawn.Bars[0], drawn.Bars[len(drawn.Bars)-1]
 		if u := drawn.Uses[0]; u.X < first.X-leastWidth || u.X+u.Width > last.X+last.Width+leastWidth {
 			t.Errorf("version %d was used in %+v, and there in %+v", drawn.Version, u, drawn.Bars)
