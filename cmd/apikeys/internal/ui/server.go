@@ -38,7 +38,7 @@ const (
 
 // server answers the browser.
 type server struct {
-	door *door
+	auth *browserAuth
 	// address is the address on which it listens.
 	address  string
 	config   vaultclient.Config
@@ -68,7 +68,7 @@ func connect(config vaultclient.Config) (*connection, error) {
 
 func newServer(o Options, vault *connection, address string) *server {
 	s := &server{
-		door: newDoor(), address: address, config: o.Vault, commands: o.Commands, open: o.Open, say: o.Say, now: o.Now, mux: http.NewServeMux(), vault: vault,
+		auth: newBrowserAuth(), address: address, config: o.Vault, commands: o.Commands, open: o.Open, say: o.Say, now: o.Now, mux: http.NewServeMux(), vault: vault,
 	}
 	for file, kind := range map[string]string{
 		"index.html": "text/html; charset=utf-8", "page.js": "text/javascript; charset=utf-8", "page.css": "text/css; charset=utf-8", "icon.svg": "image/svg+xml",
@@ -116,7 +116,7 @@ func (s *server) enter(w http.ResponseWriter, r *http.Request) {
 	if !read(w, r, &body) {
 		return
 	}
-	session, ok := s.door.enter(body.Link, s.now())
+	session, ok := s.auth.redeemLink(body.Link, s.now())
 	if !ok {
 		w.WriteHeader(http.StatusGone)
 		return
@@ -167,7 +167,7 @@ type line struct {
 
 // view answers with a page as markup.
 func (s *server) view(w http.ResponseWriter, r *http.Request) {
-	if !s.door.knows(r.Header.Get(sessionHeader)) {
+	if !s.auth.valid(r.Header.Get(sessionHeader)) {
 		w.WriteHeader(http.StatusUnauthorized)
 		return
 	}

@@ -69,7 +69,7 @@ func send(s *server, path, session string, body any, change func(*http.Request))
 // letIn opens a new link, and returns the session.
 func letIn(t *testing.T, s *server) string {
 	t.Helper()
-	session, ok := s.door.enter(s.door.invite(s.now()), s.now())
+	session, ok := s.auth.redeemLink(s.auth.newLink(s.now()), s.now())
 	if !ok {
 		t.Fatal("a new link does not work")
 	}
@@ -96,7 +96,7 @@ func see(t *testing.T, s *server, session string, q map[string]string) (last lin
 func TestALinkWorksOnceAndForAMinute(t *testing.T) {
 	w := newWorld(t)
 	s := w.server(t)
-	first, second := s.door.invite(s.now()), s.door.invite(s.now())
+	first, second := s.auth.newLink(s.now()), s.auth.newLink(s.now())
 	for _, step := range []struct {
 		what, link string
 		later      time.Duration

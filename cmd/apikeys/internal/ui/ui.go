@@ -8,7 +8,7 @@
 // on the loopback address. To open it, one needs a link that works once and within a
 // minute. The page then has a session, which it keeps in memory and sends in a header.
 //
-// Run serves the page. door.go decides who may open it, and server.go answers requests.
+// Run serves the page. browser_auth.go decides who may open it, and server.go answers requests.
 // Each kind of page has a file: overview.go, key.go, rollovers.go, incidents.go, search.go.
 // The templates are in page/.
 package ui
@@ -97,7 +97,7 @@ func Run(ctx context.Context, o Options) error {
 
 // invite makes a link, prints it, and opens it in the browser if it can.
 func (s *server) invite() {
-	link := "http://" + s.address + "/#link=" + s.door.invite(s.now())
+	link := "http://" + s.address + "/#link=" + s.auth.newLink(s.now())
 	s.say("    %s", link)
 	if s.open == nil {
 		return

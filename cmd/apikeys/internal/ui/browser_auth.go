@@ -12,10 +12,10 @@ import (
 // linkLife is how long a link works if nobody opens it.
 const linkLife = time.Minute
 
-// door decides who may use the page: a browser that has opened a valid link gets a session.
+// browserAuth decides who may use the page: a browser that has opened a valid link gets a session.
 // It stores only hashes, so that the time of a look-up does not show how much of a secret
 // was right.
-type door struct {
+type browserAuth struct {
 	mu sync.Mutex
 	// links has the links that were not used yet, with the time until which they work.
 	links map[[sha256.Size]byte]time.Time
@@ -23,12 +23,12 @@ type door struct {
 	sessions map[[sha256.Size]byte]bool
 }
 
-func newDoor() *door {
-	return &door{links: map[[sha256.Size]byte]time.Time{}, sessions: map[[sha256.Size]byte]bool{}}
+func newBrowserAuth() *browserAuth {
+	return &browserAuth{links: map[[sha256.Size]byte]time.Time{}, sessions: map[[sha256.Size]byte]bool{}}
 }
 
-// invite returns the secret of a new link.
-func (d *door) invite(now time.Time) string {
+// newLink returns the secret of a new link.
+func (d *browserAuth) newLink(now time.Time) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	secret := rand.Text()
@@ -36,9 +36,9 @@ func (d *door) invite(now time.Time) string {
 	return secret
 }
 
-// enter exchanges the secret of a link for a session. It returns false if the link was used
+// redeemLink exchanges the secret of a link for a session. It returns false if the link was used
 // before, is too old, or never existed.
-func (d *door) enter(link string, now time.Time) (session string, ok bool) {
+func (d *browserAuth) redeemLink(link string, now time.Time) (session string, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	sum := sha256.Sum256([]byte(link))
@@ -52,8 +52,8 @@ func (d *door) enter(link string, now time.Time) (session string, ok bool) {
 	return session, true
 }
 
-// knows reports whether session was made by enter.
-func (d *door) knows(session string) bool {
+// valid reports whether session was made by redeemLink.
+func (d *browserAuth) valid(session string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.sessions[sha256.Sum256([]byte(session))]
