@@ -208,7 +208,7 @@ func (l *Log) Tend(ctx context.Context) error {
 	if err := l.Open(ctx); err != nil {
 		return err
 	}
-	ripe := l.ripe()
+	ripe := l.dueLines()
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(ripe)), batch) {
 		some := make(map[string]*waiting, len(ids))
 		for _, id := range ids {
@@ -225,8 +225,8 @@ func (l *Log) Tend(ctx context.Context) error {
 	return l.pages.expire(ctx, l.store.Now().Add(-conf.EvidenceRetention), min(24*time.Hour, conf.EvidenceRetention))
 }
 
-// ripe returns the waiting lines that are to be moved to pages now, by key.
-func (l *Log) ripe() map[string]*waiting {
+// dueLines returns the waiting lines that are to be moved to pages now, by key.
+func (l *Log) dueLines() map[string]*waiting {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now, lines, longest := l.clock.Elapsed(), 0, time.Duration(0)
