@@ -7,7 +7,7 @@
 // load, ask the keyring for the transition, save and answer. request.go checks what every
 // request has in common, and errors.go turns errors into answers.
 //
-// engine.go makes the parts of a mount, each from those before it, and upkeep.go has what they
+// engine.go makes the parts of a mount, each from those before it, and tick.go has what they
 // do once a minute. Data take these ways:
 //
 //   - a change of a key: route, lifecycle.Keeper, store

@@ -47,7 +47,7 @@ func (b *Backend) applyTransition(ctx context.Context, c *call, do func(*keyring
 	return &logical.Response{Data: changedAnswer(after, version, superseded, c.store.Now())}, nil
 }
 
-// changedFields are the fields in the answer of verb.
+// changedFields are the fields in the answer of applyTransition.
 func changedFields() fields {
 	return fields{
 		fieldKeyID:         always(textField("Id of the key.")),

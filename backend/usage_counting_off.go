@@ -4,5 +4,5 @@
 
 package backend
 
-// countsUse is described in counting_on.go.
+// countsUse is described in usage_counting_on.go.
 const countsUse = false
