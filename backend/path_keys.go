@@ -132,7 +132,7 @@ func (b *Backend) createKey(ctx context.Context, c *call) (*logical.Response, er
 	if !result.Key.Disabled { // else the caller has asked for that
 		c.warnClosed(result.Key, result.Role.Policy())
 	}
-	return &logical.Response{Data: madeAnswer(result)}, nil
+	return &logical.Response{Data: resultAnswer(result)}, nil
 }
 
 func (b *Backend) updateKey(ctx context.Context, c *call) (*logical.Response, error) {

@@ -89,7 +89,7 @@ func (b *Backend) rotateKey(ctx context.Context, c *call) (*logical.Response, er
 			c.warn("the version that this request made has ended and is forgotten")
 		}
 	}
-	data := madeAnswer(result)
+	data := resultAnswer(result)
 	putRetired(data, result)
 	return &logical.Response{Data: data}, nil
 }
