@@ -4,12 +4,16 @@ package backend
 
 import (
 	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 )
@@ -74,4 +78,63 @@ func (b *Backend) leaseTTL(c *call, increment time.Duration) lifecycle.TTLFunc {
 		}
 		return ttl, nil
 	}
+}
+
+// leaseOf returns the key and the version to which a lease belongs.
+func leaseOf(req *logical.Request) (id string, version int, err error) {
+	if req.Secret == nil {
+		return "", 0, errors.New("the request has no lease")
+	}
+	id, ok := req.Secret.InternalData[fieldKeyID].(string)
+	if !ok {
+		return "", 0, errors.New("the lease does not say which key it belongs to")
+	}
+	switch n := req.Secret.InternalData[fieldVersion].(type) {
+	case json.Number:
+		v, err := n.Int64()
+		return id, int(v), err
+	case float64:
+		return id, int(n), nil
+	case int:
+		return id, n, nil
+	}
+	return "", 0, errors.New("the lease does not say which version it belongs to")
+}
+
+func (b *Backend) renewLease(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
+	return b.handle(func(ctx context.Context, c *call) (*logical.Response, error) {
+		id, version, err := leaseOf(req)
+		if err != nil {
+			return nil, err
+		}
+		ttl, err := c.keeper.Renew(ctx, id, version, b.leaseTTL(c, req.Secret.Increment))
+		if err != nil {
+			return nil, err
+		}
+		resp := &logical.Response{Secret: req.Secret}
+		resp.Secret.TTL = ttl
+		// Vault ignores TTL and takes the increment that was asked for. It limits
+		// that to MaxTTL after the lease's issue. For this it first cuts both the
+		// issue and the present time to whole seconds.
+		resp.Secret.MaxTTL = ttl
+		if issued := req.Secret.IssueTime; !issued.IsZero() {
+			resp.Secret.MaxTTL += clock.System().Now().Truncate(time.Second).Sub(issued.Truncate(time.Second))
+		}
+		if req.Secret.Increment <= ttl {
+			// Vault has nothing to cut, even if the next second begins before Vault reads
+			// its clock.
+			resp.Secret.MaxTTL += time.Minute
+		}
+		return resp, nil
+	})(ctx, req, data)
+}
+
+func (b *Backend) revokeLease(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
+	return b.handle(func(ctx context.Context, c *call) (*logical.Response, error) {
+		id, version, err := leaseOf(req)
+		if err != nil {
+			return nil, err
+		}
+		return nil, c.keeper.EndLease(ctx, id, version)
+	})(ctx, req, data)
 }
