@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
@@ -241,18 +240,4 @@ func (c *call) incidentAnswer(i *incident.Incident) *response.Incident {
 		shown.Overlap, shown.OverlapScopes = new(seconds(i.Overlap)), i.OverlapScopes
 	}
 	return shown
-}
-
-// maxLineBytes bounds a line of text for people.
-const maxLineBytes = 256
-
-// checkLine checks that a text for people is one line of at most maxLineBytes.
-func checkLine(field, s string) error {
-	if len(s) > maxLineBytes {
-		return badInput("%s must be at most %d bytes, got %d", field, maxLineBytes, len(s))
-	}
-	if strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f }) {
-		return badInput("%s must be one line of printable text", field)
-	}
-	return nil
 }

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/vault/sdk/framework"
@@ -90,10 +89,10 @@ func exists[T any](b *Backend, field string, get func(*engine) func(context.Cont
 // made.
 func (c *call) cause() (keyring.Cause, error) {
 	reason := ""
-	if _, has := c.in.Schema["reason"]; has {
-		reason = c.text("reason")
+	if _, has := c.in.Schema[fieldReason]; has {
+		reason = c.text(fieldReason)
 	}
-	if err := checkReason(reason); err != nil {
+	if err := checkLine(fieldReason, reason); err != nil {
 		return keyring.Cause{}, err
 	}
 	actor := cmp.Or(c.req.DisplayName, "unknown")
@@ -304,21 +303,4 @@ func namedParts(paths []*framework.Path) map[*framework.Path]*regexp.Regexp {
 		}
 	}
 	return named
-}
-
-// checkCapture checks a name or an id in the URL.
-func checkCapture(path *framework.Path, field, value string) error {
-	pattern := strings.Trim(path.Pattern, "^$") // the framework anchors patterns
-	switch {
-	case field == fieldKeyID:
-		if !token.ValidID(value) {
-			return badInput("key_id must be %d letters and digits", token.IDLength)
-		}
-		return nil
-	case field == fieldID && pattern == verifierPattern:
-		return checkVerifierID(value)
-	case field == fieldName && !strings.HasPrefix(pattern, webhooksFolder):
-		return checkKeyName(value)
-	}
-	return checkName(field, value)
 }

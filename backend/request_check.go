@@ -5,6 +5,10 @@ package backend
 import (
 	"regexp"
 	"strings"
+
+	"github.com/hashicorp/vault/sdk/framework"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
 var nameShape = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$`)
@@ -40,15 +44,33 @@ func checkLabel(field, s string) error {
 	return nil
 }
 
-// checkReason checks a text for people that is kept in a key's history.
-func checkReason(s string) error {
-	if len(s) > 256 {
-		return badInput("reason must be at most 256 bytes, got %d", len(s))
-	}
-	for _, r := range s {
-		if r < ' ' || r == 0x7f {
-			return badInput("reason must be one line of printable text")
+// checkCapture checks a name or an id in the URL.
+func checkCapture(path *framework.Path, field, value string) error {
+	pattern := strings.Trim(path.Pattern, "^$") // the framework anchors patterns
+	switch {
+	case field == fieldKeyID:
+		if !token.ValidID(value) {
+			return badInput("key_id must be %d letters and digits", token.IDLength)
 		}
+		return nil
+	case field == fieldID && pattern == verifierPattern:
+		return checkVerifierID(value)
+	case field == fieldName && !strings.HasPrefix(pattern, webhooksFolder):
+		return checkKeyName(value)
+	}
+	return checkName(field, value)
+}
+
+// maxLineBytes bounds a line of text for people.
+const maxLineBytes = 256
+
+// checkLine checks that a text for people is one line of at most maxLineBytes.
+func checkLine(field, s string) error {
+	if len(s) > maxLineBytes {
+		return badInput("%s must be at most %d bytes, got %d", field, maxLineBytes, len(s))
+	}
+	if strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f }) {
+		return badInput("%s must be one line of printable text", field)
 	}
 	return nil
 }
