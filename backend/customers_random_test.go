@@ -72,7 +72,7 @@ func (c *customer) day() {
 	c.m.tell()
 	c.m.clock.Advance(time.Minute)
 	c.m.tick()
-	if active, _ := c.m.stored(c.m.keyID("acme")).Active(); !collected(&active) {
+	if active, _ := c.m.stored(c.m.keyID("acme")).Active(); !active.Collected() {
 		c.mail()
 	}
 	if !c.by.IsZero() && c.by.Sub(c.m.clock.Now()) < 2*wholeDay {

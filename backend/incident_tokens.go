@@ -160,7 +160,7 @@ func (b *Backend) addDigests(ctx context.Context, c *call, found *foundTargets, 
 
 // add adds the version of k with this digest, and reports whether there is one. k may be nil.
 func (f *foundTargets) add(k *keyring.Key, digest token.Digest) bool {
-	number := numberOf(k, digest)
+	number := k.NumberOf(digest)
 	if number == 0 {
 		return false
 	}
@@ -171,16 +171,4 @@ func (f *foundTargets) add(k *keyring.Key, digest token.Digest) bool {
 	}
 	f.targets = append(f.targets, incident.Target{KeyID: k.ID, Versions: []int{number}})
 	return true
-}
-
-// numberOf returns the number of the version with this digest, 0 if k has none.
-func numberOf(k *keyring.Key, d token.Digest) int {
-	if k != nil {
-		for i := range k.Versions {
-			if k.Versions[i].Digest.Equal(d) {
-				return k.Versions[i].Number
-			}
-		}
-	}
-	return 0
 }

@@ -76,7 +76,7 @@ func changeOf(before, after *keyring.Key, asked int, now time.Time) (version, su
 	case replaced:
 		version = active.Number
 	default:
-		if version = changedVersion(before, after, now); version == 0 {
+		if version = after.ChangedVersion(before, now); version == 0 {
 			version = active.Number
 		}
 	}
@@ -103,17 +103,4 @@ func changedAnswer(k *keyring.Key, version, superseded int, now time.Time) map[s
 		}
 	}
 	return data
-}
-
-// changedVersion returns the number of the version that a change was about, 0 if there is none.
-// If the overlap of another version was over, and the same commit records that, it does not
-// count as a change.
-func changedVersion(before, after *keyring.Key, now time.Time) int {
-	for _, v := range after.Versions {
-		old, was := before.Version(v.Number)
-		if !was || old.StateAt(now) != v.StateAt(now) || !old.AcceptedUntil.Equal(v.AcceptedUntil) || !old.OverlapEnds.Equal(v.OverlapEnds) {
-			return v.Number
-		}
-	}
-	return 0
 }

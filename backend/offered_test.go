@@ -39,8 +39,8 @@ func TestARotationNeverActivatesAnOfferedVersion(t *testing.T) {
 			first := m.key("acme", nil)
 			offered := text(t, m.exchange(first)[fieldAPIKey])
 			c.rotate(m)
-			if active, _ := m.stored(m.keyID("acme")).Active(); active.Number != 3 || collected(&active) {
-				t.Fatalf("version %d is active, and its customer has it: %t", active.Number, collected(&active))
+			if active, _ := m.stored(m.keyID("acme")).Active(); active.Number != 3 || active.Collected() {
+				t.Fatalf("version %d is active, and its customer has it: %t", active.Number, active.Collected())
 			}
 			m.wantCodes(c.codes, first, offered)
 			m.tell()

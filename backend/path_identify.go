@@ -116,7 +116,7 @@ func (b *Backend) identify(ctx context.Context, c *call) (*logical.Response, err
 			id.Attention = string(v.Attention)
 		}
 	}
-	if active, ok := k.Active(); ok && !collected(&active) {
+	if active, ok := k.Active(); ok && !active.Collected() {
 		id.ClaimWebhook = c.hooks.Undelivered(k.ID)
 	}
 	for _, number := range k.Accepted(now) {
@@ -225,41 +225,13 @@ func (c *call) keyNamed(ctx context.Context, name string) (*keyring.Key, error) 
 	return nil, noKey(name)
 }
 
-// current returns k with the version that shownVersion returns.
+// current returns k with the version that Key.LastActive returns.
 func current(k *keyring.Key) identified {
-	v, ok := shownVersion(k)
+	v, ok := k.LastActive()
 	if !ok {
 		return identified{key: k, code: record.CodeNotFound}
 	}
 	return identified{key: k, digest: v.Digest}
-}
-
-// shownVersion returns the active version, or the one that was active last. After a rollback
-// that is not the newest. The result is the same before and after a tick has recorded that the
-// version has expired.
-func shownVersion(k *keyring.Key) (keyring.Version, bool) {
-	if k == nil || len(k.Versions) == 0 {
-		return keyring.Version{}, false
-	}
-	shown, ok := k.Active()
-	if !ok {
-		shown = k.Versions[0]
-		for _, v := range k.Versions[1:] {
-			if later := v.ActivatedTime.Compare(shown.ActivatedTime); later > 0 || later == 0 && tookOver(&v, &shown) {
-				shown = v
-			}
-		}
-	}
-	return shown, true
-}
-
-// tookOver reports whether v was active after older, if both became active at the same moment:
-// a rollback at that moment has superseded v, or has ended it at once.
-func tookOver(v, older *keyring.Version) bool {
-	if v.SupersededBy == 0 && older.SupersededBy == 0 {
-		return v.EndedTime.IsZero() || !v.EndedTime.Equal(v.ActivatedTime)
-	}
-	return v.SupersededBy == 0 || older.SupersededBy != 0
 }
 
 // keyOfToken finds the key of a token as verify does. If no key has the token as a secret, it

@@ -46,7 +46,7 @@ func (c *call) sameAsImported(ctx context.Context, k *keyring.Key, result map[st
 	}
 	now := k.Now(c.store.Now())
 	if digest == nil { // the item asks for any key of this name
-		v, _ := shownVersion(k)
+		v, _ := k.LastActive()
 		result[fieldResult], result[fieldKeyID], result[fieldVersion], result[fieldState] = importUnchanged, k.ID, v.Number, v.StateAt(now).String()
 		return nil
 	}

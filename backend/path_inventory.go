@@ -246,7 +246,7 @@ func (inv *inventory) row(k *keyring.Key, r *role.Role) response.Key {
 	row := keySummary(k, r, now)
 	row.Accepted, row.Planned = append([]int{}, k.Accepted(now)...), plannedChanges(k, now)
 	if current, ok := k.Version(row.Current); ok {
-		row.Collected = collected(&current)
+		row.Collected = current.Collected()
 		if current.CreatedTime.Before(current.ActivatedTime) {
 			row.CurrentCreated = current.CreatedTime
 		}
@@ -257,13 +257,8 @@ func (inv *inventory) row(k *keyring.Key, r *role.Role) response.Key {
 	return row
 }
 
-// collected reports whether the client of a key has this version. Whoever imported a key has it.
-func collected(v *keyring.Version) bool {
-	return v.Imported || !v.FirstReadTime.IsZero() || !v.FirstUsedTime.IsZero()
-}
-
 // keyState returns the state of a key in one word: disabled, also if its role is, or expired if
-// the key is refused as a whole. Otherwise it is the state of the version that shownVersion
+// the key is refused as a whole. Otherwise it is the state of the version that Key.LastActive
 // returns.
 func keyState(k *keyring.Key, r *role.Role, now time.Time) string {
 	if k.ClosedBy(now, r.Policy()) != nil {
@@ -272,7 +267,7 @@ func keyState(k *keyring.Key, r *role.Role, now time.Time) string {
 		}
 		return "expired"
 	}
-	v, _ := shownVersion(k)
+	v, _ := k.LastActive()
 	return v.StateAt(now).String()
 }
 

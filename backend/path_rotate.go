@@ -97,7 +97,7 @@ func (b *Backend) rotateKey(ctx context.Context, c *call) (*logical.Response, er
 // warnShortOverlap adds a warning if the overlap that has now begun ends before all clients
 // look for a new version.
 func (c *call) warnShortOverlap(m *lifecycle.Result) {
-	former := supersededBy(m.Key, m.Version)
+	former := m.Key.Predecessor(m.Version)
 	if former == nil {
 		return
 	}

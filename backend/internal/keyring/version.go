@@ -273,3 +273,8 @@ func (k *Key) NoteRead(version int, now time.Time) {
 		k.Versions[i].FirstReadTime = now
 	}
 }
+
+// Collected reports whether the client of a key has this version. Whoever imported a key has it.
+func (v *Version) Collected() bool {
+	return v.Imported || !v.FirstReadTime.IsZero() || !v.FirstUsedTime.IsZero()
+}
