@@ -162,7 +162,7 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 	}
 	polls := verifiers.NewPolls(b.clock)
 	register := incident.NewRegister(incidents, incident.Options{
-		Keeper: keeper, Logger: logger, Outbox: box, Verifiers: atTheEdge(s, polls, reports), Retention: evidenceRetention(s),
+		Keeper: keeper, Logger: logger, Outbox: box, Verifiers: incident.AtTheEdge(s, polls, reports), Retention: evidenceRetention(s),
 		MayAct:   home,
 		Throttle: func() func(context.Context) { return b.newThrottle().wait },
 	})

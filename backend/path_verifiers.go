@@ -59,16 +59,7 @@ uses, and the error of its clock.`,
 }
 
 func (b *Backend) listVerifiers(_ context.Context, c *call) (*logical.Response, error) {
-	return c.listed(slices.Sorted(maps.Values(labelsOf(c.reports.Verifiers(b.clock.Now())))), nil)
-}
-
-// labelsOf returns the id of each verifier that people are shown.
-func labelsOf(all []verifiers.Verifier) map[verifiers.Run]string {
-	starts := make([]verifiers.Run, 0, len(all))
-	for i := range all {
-		starts = append(starts, all[i].Run)
-	}
-	return verifiers.Labels(starts)
+	return c.listed(slices.Sorted(maps.Values(verifiers.LabelsOf(c.reports.Verifiers(b.clock.Now())))), nil)
 }
 
 var verifierIDShape = regexp.MustCompile(`^[A-Za-z0-9_.:/-]{1,128}(~[0-9a-f]{8})?$`)
@@ -87,7 +78,7 @@ func (b *Backend) readVerifier(_ context.Context, c *call) (*logical.Response, e
 	if err != nil {
 		return nil, err
 	}
-	id := labelsOf(all)[v.Run]
+	id := verifiers.LabelsOf(all)[v.Run]
 	if id == v.Name {
 		id = v.ByCaller()
 	}

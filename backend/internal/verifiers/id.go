@@ -98,3 +98,12 @@ func shortHash(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:4])
 }
+
+// LabelsOf returns the id of each verifier that people are shown.
+func LabelsOf(all []Verifier) map[Run]string {
+	runs := make([]Run, 0, len(all))
+	for i := range all {
+		runs = append(runs, all[i].Run)
+	}
+	return Labels(runs)
+}

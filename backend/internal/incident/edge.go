@@ -1,31 +1,30 @@
 // SPDX-License-Identifier: MPL-2.0
 
-package backend
+package incident
 
 import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/feed"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/incident"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/verifiers"
 )
 
-// atTheEdge returns a function that lists the verifiers at the edge, each process by itself. For
+// AtTheEdge returns a function that lists the verifiers at the edge, each process by itself. For
 // each it says whether it has asked for the changes up to since. The list includes those that this
 // process has not heard from, because they may still be at work: reports knows when they last were.
 // One entry stands for all programs that ask without a name, and one for the verifiers that are not
 // remembered any more.
-func atTheEdge(s *store.Store, polls *verifiers.Polls, reports *verifiers.Reports) func(since feed.Position) []incident.Verifier {
-	return func(since feed.Position) []incident.Verifier {
+func AtTheEdge(s *store.Store, polls *verifiers.Polls, reports *verifiers.Reports) func(since feed.Position) []Verifier {
+	return func(since feed.Position) []Verifier {
 		position, now := s.Feed().Position(), s.Now()
 		if since.Epoch != position.Epoch {
 			since = feed.Position{Epoch: position.Epoch} // the change came before this process began
 		}
 		known, asked := reports.Verifiers(now), polls.All()
-		labels := labelsOf(known)
-		all := make([]incident.Verifier, 0, len(known))
+		labels := verifiers.LabelsOf(known)
+		all := make([]Verifier, 0, len(known))
 		for _, v := range known {
 			synced := asked[v.Run].Synced
-			all = append(all, incident.Verifier{
+			all = append(all, Verifier{
 				Name: labels[v.Run], Followed: synced.Epoch == since.Epoch && synced.Seq >= since.Seq, LastSeen: v.HeardUntil, MaxStale: v.MaxStale,
 			})
 		}
@@ -34,7 +33,7 @@ func atTheEdge(s *store.Store, polls *verifiers.Polls, reports *verifiers.Report
 			if v.Caller != "" {
 				name = "a program of " + verifiers.DisplayCaller(v.Caller) + " that asks without a name"
 			}
-			all = append(all, incident.Verifier{Name: name, Unnamed: v.Caller != "", LastSeen: v.HeardUntil, MaxStale: v.MaxStale})
+			all = append(all, Verifier{Name: name, Unnamed: v.Caller != "", LastSeen: v.HeardUntil, MaxStale: v.MaxStale})
 		}
 		return all
 	}
