@@ -200,7 +200,7 @@ func (k *Key) forgetExchange(v *Version) {
 func (k *Key) Exposed(number int) bool {
 	return slices.ContainsFunc(k.withExchanged([]int{number}), func(n int) bool {
 		v, _ := k.Version(n)
-		return v.State == StateCompromised || v.EndsCompromised
+		return v.HasLeaked()
 	})
 }
 

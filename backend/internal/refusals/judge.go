@@ -240,7 +240,7 @@ func (s *Subject) changed(field string, by []string) *Decision {
 // ended returns who has ended a version, or nil if it has ended by itself. A leaked version may have
 // ended by itself after an overlap: then it is who has reported the leak.
 func (s *Subject) ended(v *keyring.Version) *Decision {
-	leaked := v.EndsCompromised || v.State == keyring.StateCompromised
+	leaked := v.HasLeaked()
 	return s.lastEvent(func(e *keyring.Event) bool {
 		switch {
 		case e.Version != v.Number || leaked && e.Actor == keyring.ActorPeriodic:

@@ -14,7 +14,7 @@ func (s Suspects) Leaked(v *keyring.Version) (uid string, leaked bool) {
 	if uid, named := s[v.Number]; named {
 		return uid, true
 	}
-	if v.EndsCompromised || v.State == keyring.StateCompromised {
+	if v.HasLeaked() {
 		return v.Incident, true
 	}
 	return "", false // v.Incident may be the one that has made the version

@@ -14,7 +14,7 @@ import (
 func (s *Store) Cleanup(k *keyring.Key) keyring.Cleanup {
 	c := keyring.Cleanup{Name: k.Name, Role: k.Role}
 	for _, v := range k.Versions {
-		if v.Imported && v.State != keyring.StateCompromised && !v.EndsCompromised {
+		if v.Imported && !v.HasLeaked() {
 			c.Imported = append(c.Imported, s.importedPath(v.Digest)[len(importedPrefix):])
 		}
 	}
