@@ -123,7 +123,7 @@ func isStale(code record.Code) bool {
 // hasEnded reports whether code refused a use of k at the time at because the version had
 // ended. It is false if the key as a whole had expired, because then no client was left behind.
 func hasEnded(k *keyring.Key, code record.Code, at time.Time) bool {
-	return isStale(code) && !(code == record.CodeExpired && k.ExpiredAt(at)) || code == record.CodeRevoked || code == record.CodeCompromised
+	return keyring.IsEndCode(code) && (code != record.CodeExpired || !k.ExpiredAt(at))
 }
 
 // refused looks at uses of a version that had ended, and queues what is remarkable about them.

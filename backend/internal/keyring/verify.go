@@ -131,3 +131,8 @@ func (k *Key) forVerifiers() *record.Record {
 	r.Recorded = time.Time{}
 	return r
 }
+
+// IsEndCode reports whether Verify refuses versions that have ended with this code.
+func IsEndCode(code record.Code) bool {
+	return code == record.CodeRetired || code == record.CodeExpired || code == record.CodeRevoked || code == record.CodeCompromised
+}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
@@ -65,15 +66,6 @@ func (m *Metrics) Count(counter, role, result string, n int) {
 	}
 }
 
-// ends reports whether verify answers the code for versions that have ended.
-func ends(code record.Code) bool {
-	switch code { //nolint:exhaustive // all others are of versions that are accepted, or of none
-	case record.CodeCompromised, record.CodeRevoked, record.CodeRetired, record.CodeExpired:
-		return true
-	}
-	return false
-}
-
 // role returns the counters of a role, and adds them if they are missing.
 func (m *Metrics) role(name string) *roleCounters {
 	if c, ok := (*m.roles.Load())[name]; ok {
@@ -100,7 +92,7 @@ func (m *Metrics) addRole(name string) *roleCounters {
 		if m.unknown[i] == nil {
 			c.verified[i] = m.verifications.WithLabelValues(name, string(code))
 		}
-		if ends(code) {
+		if keyring.IsEndCode(code) {
 			c.reported[i] = m.reported.WithLabelValues(name, string(code))
 		}
 	}
