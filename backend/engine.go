@@ -27,6 +27,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/verifiers"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/webhook"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/worker"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/lrucache"
 )
 
 // engine has the parts of an open mount. It is made after storage was read, and none of its
@@ -178,7 +179,7 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 		hooks: hooks, claims: claims, outbox: box, useEvents: seen, search: search,
 		historyWriter: &historyWriter{store: s, keeper: keeper, uses: uses, watch: watch, events: seen},
 		ticker:        jobs.NewTicker(keeper, logger, b.metrics.Ticked), bulk: jobs.NewBulk(underWay, keeper, logger), incidents: register,
-		unknownIDs: newSet[string](maxUnknownIDs), reusedClaims: newSet[string](maxReusedClaims),
+		unknownIDs: lrucache.New[string, struct{}](maxUnknownIDs), reusedClaims: lrucache.New[string, struct{}](maxReusedClaims),
 		atHome: home, writable: writable, running: running, workers: workers, fence: inCharge,
 	}, nil
 }

@@ -5,7 +5,6 @@ package backend
 import (
 	"errors"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/time/rate"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
@@ -53,15 +52,6 @@ func (m *unknownKeyLimiter) check(caller string) error {
 
 // spend counts a read that found nothing.
 func (m *unknownKeyLimiter) spend(caller string) { m.Spend(caller, m.clock.Now()) }
-
-// newSet returns a set of up to size things. The one used longest ago makes room.
-func newSet[T comparable](size int) *lru.Cache[T, struct{}] {
-	set, err := lru.New[T, struct{}](size)
-	if err != nil {
-		panic(err) // the library refuses only a size below one
-	}
-	return set
-}
 
 // unknownKeysOf returns the limiter for the reads of a call that find nothing.
 func (b *Backend) unknownKeysOf(c *call) *unknownKeyLimiter {

@@ -9,6 +9,8 @@ import (
 
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/time/rate"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/lrucache"
 )
 
 // maxCallers bounds how many callers have a limit of their own. The one that was seen longest ago
@@ -41,10 +43,7 @@ func At(addr netip.Addr) string {
 
 // New returns limits that no caller has used yet.
 func New(limit rate.Limit, burst int) *Limits {
-	callers, err := lru.New[string, *rate.Limiter](maxCallers)
-	if err != nil {
-		panic(err) // the library refuses only a size below one
-	}
+	callers := lrucache.New[string, *rate.Limiter](maxCallers)
 	return &Limits{Rate: limit, Burst: burst, callers: callers}
 }
 

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/lrucache"
 )
 
 const (
@@ -48,19 +50,11 @@ func newDetector(now time.Time, keys int) *Detector {
 	d := &Detector{seed: maphash.MakeSeed(), start: now}
 	for i := range d.shards {
 		s := &d.shards[i]
-		s.wrong = newLRU[*wrong](keys, nil)
-		s.ended = newLRU(keys, func(_ string, e *ended) { s.slots -= len(e.slots) })
-		s.told = newLRU[*[causes]time.Duration](keys, nil)
+		s.wrong = lrucache.Unlocked[string, *wrong](keys, nil)
+		s.ended = lrucache.Unlocked(keys, func(_ string, e *ended) { s.slots -= len(e.slots) })
+		s.told = lrucache.Unlocked[string, *[causes]time.Duration](keys, nil)
 	}
 	return d
-}
-
-func newLRU[V any](size int, evicted func(string, V)) *simplelru.LRU[string, V] {
-	lru, err := simplelru.NewLRU[string, V](size, evicted)
-	if err != nil {
-		panic(err) // the library refuses only a size below one
-	}
-	return lru
 }
 
 // lock locks the shard of a key and returns it. The caller unlocks it.

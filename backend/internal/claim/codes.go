@@ -19,6 +19,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/jsonkeep"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/lrucache"
 )
 
 const (
@@ -64,10 +65,7 @@ type redemption struct {
 // New returns Codes that keep their entries in stored, and in ends an index of the
 // minutes in which Sweep has to look at them.
 func New(stored, ends store.Folder, c clock.Clock, rand io.Reader) *Codes {
-	unconfirmed, err := lru.New[string, redemption](maxUnconfirmed)
-	if err != nil {
-		panic(err) // the library refuses only a size below one
-	}
+	unconfirmed := lrucache.New[string, redemption](maxUnconfirmed)
 	return &Codes{stored: stored, ends: ends, clock: c, rand: rand, unconfirmed: unconfirmed, swept: c.Elapsed()}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/lrucache"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
@@ -73,14 +74,11 @@ type Recent struct {
 // New returns a Recent that knows of no refusal before now.
 func New(now time.Time) *Recent {
 	r := &Recent{since: now}
-	keys, err := simplelru.NewLRU(maxKeys, func(_ string, all []Refusal) {
+	keys := lrucache.Unlocked(maxKeys, func(_ string, all []Refusal) {
 		for i := range all { // the key had to make room
 			r.since = clock.Later(r.since, clock.NoLater(all[i].Last, r.added))
 		}
 	})
-	if err != nil {
-		panic(err) // the library refuses only a size below one
-	}
 	r.keys = keys
 	return r
 }

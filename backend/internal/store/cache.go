@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/lrucache"
 )
 
 // cacheStripes is how many parts a cache has, each with its own lock and its
@@ -91,10 +93,7 @@ func newCache[K comparable, V any](limit int, weigh func(V) int, elapsed func() 
 	c := &cache[K, V]{seed: maphash.MakeSeed(), limit: limit / cacheStripes, weigh: weigh, elapsed: elapsed, writes: writes}
 	c.round.Store(1)
 	for i := range c.stripes {
-		entries, err := simplelru.NewLRU[K, held[V]](math.MaxInt, nil)
-		if err != nil {
-			panic(err) // the library refuses only a size below one
-		}
+		entries := lrucache.Unlocked[K, held[V]](math.MaxInt, nil)
 		c.stripes[i].entries = entries
 	}
 	return c

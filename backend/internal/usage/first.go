@@ -20,6 +20,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/panics"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage/page"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/lrucache"
 )
 
 const (
@@ -99,10 +100,7 @@ type firstUses struct {
 }
 
 func newFirstUses(t *Tracker, x *index, notes store.Folder, c clock.Clock, logger hclog.Logger, o *Options) *firstUses {
-	deleted, err := lru.New[string, struct{}](maxDeletedKeys)
-	if err != nil {
-		panic(err) // the library refuses only a size below one
-	}
+	deleted := lrucache.New[string, struct{}](maxDeletedKeys)
 	return &firstUses{
 		journal: notes, index: x, tracker: t, clock: c, logger: logger, flushSoon: o.FlushSoon, keepUnrecorded: o.KeepUnrecorded, writing: semaphore.NewWeighted(1),
 		entriesByName: map[string]*journalEntry{}, uses: map[string][]journaledUse{}, unrecorded: map[VersionRef]struct{}{}, deletedKeys: deleted,

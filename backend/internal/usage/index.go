@@ -17,6 +17,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/panics"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage/page"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/lrucache"
 )
 
 const (
@@ -236,10 +237,7 @@ type sourcesCache struct {
 
 func newSourcesCache(limit int) *sourcesCache {
 	os := &sourcesCache{max: limit}
-	lru, err := simplelru.NewLRU(math.MaxInt, func(_ string, o *pageSources) { os.size -= o.size() })
-	if err != nil {
-		panic(err) // the library refuses only a size below one
-	}
+	lru := lrucache.Unlocked(math.MaxInt, func(_ string, o *pageSources) { os.size -= o.size() })
 	os.lru = lru
 	return os
 }

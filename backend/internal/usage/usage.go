@@ -61,6 +61,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage/page"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/lrucache"
 	keyrecord "github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
@@ -149,10 +150,7 @@ type Counts struct {
 func New(now time.Time) *Tracker {
 	t := &Tracker{seed: maphash.MakeSeed(), start: now}
 	for i := range t.shards {
-		keys, err := simplelru.NewLRU[string, *record](maxKeys, nil) // makeRoom bounds it before that
-		if err != nil {
-			panic(err) // the library refuses only a size below one
-		}
+		keys := lrucache.Unlocked[string, *record](maxKeys, nil) // makeRoom bounds it before that
 		t.shards[i].keys, t.shards[i].since = keys, now
 		t.shards[i].dirty, t.shards[i].orphans = map[string]struct{}{}, map[string]page.Delta{}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/claim"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/lrucache"
 )
 
 const (
@@ -112,10 +113,7 @@ type means struct {
 
 // New returns a Deliverer. Before Start it stores events and delivers none.
 func New(o Options) *Deliverer {
-	finished, err := lru.New[string, struct{}](rememberedFinished)
-	if err != nil {
-		panic(err) // the library refuses only a size below one
-	}
+	finished := lrucache.New[string, struct{}](rememberedFinished)
 	or := func(n, otherwise int) int {
 		if n > 0 {
 			return n
