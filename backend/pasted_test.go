@@ -249,6 +249,17 @@ func TestASideFieldThatCannotBeReadWithholdsNoVerdict(t *testing.T) {
 	m.refused(badStatus, logical.UpdateOperation, "verify", object{"batch_input": []any{}, "source": 5}, "exclude each other")
 }
 
+// TestOfSeveralFaultsTheSameIsNamed checks that the error about a request with several faults does not vary.
+func TestOfSeveralFaultsTheSameIsNamed(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	for range 50 {
+		m.refused(badStatus, logical.UpdateOperation, "verify", object{"batch_input": []any{}, "source": "a", "scopes": "b"}, "batch_input and scopes")
+		m.refused(badStatus, logical.UpdateOperation, "usage", object{"entries": []any{}, "verifier": "a b", "boot": "a b", "sequence": 1}, "verifier must be")
+		m.refused(badStatus, logical.UpdateOperation, "webhooks/w", object{"url": "https://example.com/", "roles": "a b", "keys": "a b"}, "roles: each")
+	}
+}
+
 // TestFaultsInABatchNameTheItem checks that errors in a batch name the item that has them.
 func TestFaultsInABatchNameTheItem(t *testing.T) {
 	t.Parallel()

@@ -3,6 +3,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -181,10 +182,8 @@ func (b *Backend) reportUsage(ctx context.Context, c *call) (*logical.Response, 
 	if verifier == "" || boot == "" || c.number("sequence") < 1 {
 		return nil, badInput("verifier, boot and a sequence from 1 are required: they name the report")
 	}
-	for field, value := range map[string]string{"verifier": verifier, "boot": boot} {
-		if err := checkLabel(field, value); err != nil {
-			return nil, err
-		}
+	if err := cmp.Or(checkLabel("verifier", verifier), checkLabel("boot", boot)); err != nil {
+		return nil, err
 	}
 	var through time.Time
 	if given := c.text("reported_through"); given != "" {

@@ -13,7 +13,7 @@ import (
 
 // verifyBatch answers the items of a batch, in their order.
 func (b *Backend) verifyBatch(ctx context.Context, c *call, in *input) (*logical.Response, error) {
-	for field := range verifyItemFields {
+	for _, field := range sortedNames(verifyItemFields) {
 		if c.has(field) || slices.ContainsFunc(in.unread, func(u unreadField) bool { return u.field == field }) {
 			return nil, badInput("batch_input and %s exclude each other: put %s into the items", field, field)
 		}

@@ -3,6 +3,7 @@
 package webhook
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -155,10 +156,8 @@ func (h *Hook) Validate() error {
 	if len(h.Events) == 0 {
 		return inputError("events must name at least one event; * stands for all")
 	}
-	for field, globs := range map[string][]string{"events": h.Events, "roles": h.Roles, "keys": h.Keys} {
-		if err := checkGlobs(field, globs); err != nil {
-			return err
-		}
+	if err := cmp.Or(checkGlobs("events", h.Events), checkGlobs("roles", h.Roles), checkGlobs("keys", h.Keys)); err != nil {
+		return err
 	}
 	for _, g := range h.Events {
 		if !slices.ContainsFunc(Types, func(t string) bool { return glob.Glob(g, t) }) {
