@@ -3,9 +3,13 @@
 // Package backend is the secrets engine: it gives out API keys, rotates them with an overlap in
 // which the old version is still accepted, and verifies them.
 //
-// A file path_<resource>.go holds one route. A handler reads as four steps: parse the request,
-// load, ask the keyring for the transition, save and answer. request.go checks what every
-// request has in common, and errors.go turns errors into answers.
+// A file path_<route>.go has a route and those below it, and path_<route>_<part>.go a further part
+// of it. secret_<type>.go has a type of lease. What several routes share begins with its concern:
+// request_, key_, use_ or incident_.
+//
+// A handler reads as four steps: parse the request, load, ask the keyring for the transition,
+// save and answer. request.go checks what every request has in common, and errors.go turns errors
+// into answers.
 //
 // engine.go makes the parts of a mount, each from those before it, and tick.go has what they
 // do once a minute. Data take these ways:

@@ -24,7 +24,7 @@ const (
 	fieldSite              = "site"
 
 	maxLeakRate = 6000
-	// Evidence is kept for whole days, and for ten years at most.
+	// Evidence is kept for one day at least, and for ten years at most.
 	minEvidenceRetention = 24 * time.Hour
 	maxEvidenceRetention = 3650 * 24 * time.Hour
 )

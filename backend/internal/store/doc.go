@@ -40,9 +40,10 @@
 // are removed after it. If that fails, nothing is reported, because such an entry
 // does no harm.
 //
-// Nothing here lists or loads all keys. Vault's Raft and in-memory storage
-// walk the whole subtree below a listed prefix, so List is called only on
-// prefixes that hold what is wanted and nothing else.
+// Nothing here loads all keys, and only Store.Names lists all their names.
+// Vault's Raft and in-memory storage walk the whole subtree below a listed
+// prefix, so List is called only on prefixes that hold what is wanted and
+// nothing else.
 //
 // # Where to begin
 //

@@ -28,7 +28,7 @@ var noContent = []string{"0"}
 
 // ServeHTTP answers a proxy that asks whether a request may pass: 200 with the
 // identity of the client, 401, 403, or 503 with Retry-After. Any method will
-// do; a body is not read.
+// do; a body is not read. It also takes the reports of POST /uses.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) { g.answer(w, r, false) }
 
 // answer is ServeHTTP, with refusals as JSON if asJSON is set.
