@@ -68,35 +68,35 @@ type memberPage struct {
 // a next one. A large role is never listed as a whole.
 func (c *call) membersFrom(ctx context.Context, roles []string, from memberCursor, limit, lists int) (memberPage, error) {
 	var p memberPage
-	start, there := slices.BinarySearch(roles, from.role)
-	if !there {
-		from.shard, from.id = 0, ""
-	}
-	for _, from.role = range roles[start:] {
-		for part, err := range c.store.Members(ctx, from.role, from.shard) {
+	start, _ := slices.BinarySearch(roles, from.role)
+	at := from
+	for _, role := range roles[start:] {
+		if role != at.role { // also if the role of from was deleted
+			at = memberCursor{role: role}
+		}
+		for part, err := range c.store.Members(ctx, at.role, at.shard) {
 			if err != nil {
 				return p, err
 			}
-			if part.Shard != from.shard {
-				from.shard, from.id = part.Shard, ""
+			if part.Shard != at.shard {
+				at.shard, at.id = part.Shard, ""
 			}
 			for _, id := range part.IDs {
-				if id <= from.id {
+				if id <= at.id {
 					continue
 				}
 				if len(p.ids) == limit {
-					p.next, p.more = from, true
+					p.next, p.more = at, true
 					return p, nil
 				}
-				p.ids, p.cursors = append(p.ids, id), append(p.cursors, from)
-				from.id = id
+				p.ids, p.cursors = append(p.ids, id), append(p.cursors, at)
+				at.id = id
 			}
 			if p.lists++; p.lists == lists {
-				p.next, p.more = from, true
+				p.next, p.more = at, true
 				return p, nil
 			}
 		}
-		from.shard, from.id = 0, ""
 	}
 	return p, nil
 }
