@@ -3,6 +3,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -65,23 +66,19 @@ func changedFields() fields {
 // asked, if there is one; else the one that became active; else the one whose deadline or state
 // has changed. If it became active, superseded is the one that was active before, or 0.
 func changeOf(before, after *keyring.Key, asked int, now time.Time) (version, superseded int) {
-	now = after.Now(now)
-	active, ok := after.Active()
-	former, had := before.Active()
-	replaced := ok && (!had || former.Number != active.Number)
-	_, found := after.Version(asked)
-	switch {
-	case found:
+	was, _ := before.Active() // without an active version, its number is 0
+	is, _ := after.Active()
+	activated := is.Number != 0 && is.Number != was.Number
+	switch _, exists := after.Version(asked); {
+	case exists:
 		version = asked
-	case replaced:
-		version = active.Number
+	case activated:
+		version = is.Number
 	default:
-		if version = after.ChangedVersion(before, now); version == 0 {
-			version = active.Number
-		}
+		version = cmp.Or(after.ChangedVersion(before, after.Now(now)), is.Number)
 	}
-	if replaced && version == active.Number {
-		superseded = former.Number
+	if activated && version == is.Number {
+		superseded = was.Number
 	}
 	return version, superseded
 }
