@@ -81,14 +81,14 @@ func (e *usageEntry) stale() uint64 {
 func (b *Backend) usageEntries(ctx context.Context, c *call, now time.Time) (entries []usageEntry, faults []any, uncounted bool, err error) {
 	faults = []any{}
 	for i, item := range c.items("entries") {
-		entry, err := b.usageEntry(ctx, c, item, now)
+		entry, lost, err := b.usageEntry(ctx, c, item, now)
 		if err != nil {
 			resp, err := respond(err)
 			if err != nil {
 				return nil, nil, false, err
 			}
 			faults = append(faults, c.usageFault(i, item, resp.Data["error"]))
-			uncounted = uncounted || entry.count > 0
+			uncounted = uncounted || lost
 			continue
 		}
 		entries = append(entries, entry)
@@ -110,37 +110,35 @@ func (c *call) usageFault(i int, item, fault any) map[string]any {
 	return answer
 }
 
-// usageEntry reads an entry of a report. If it cannot be counted, it returns an error, and an
-// entry whose count is above 0 if accepted uses may be lost by that.
-func (b *Backend) usageEntry(ctx context.Context, c *call, item any, now time.Time) (usageEntry, error) {
-	lost := usageEntry{count: 1} // nobody knows how many
+// usageEntry reads an entry of a report. If it cannot be counted, it returns an error, and lost
+// is true if accepted uses may be in it.
+func (b *Backend) usageEntry(ctx context.Context, c *call, item any, now time.Time) (entry usageEntry, lost bool, err error) {
+	lost = true // until the count is known
 	raw, ok := item.(map[string]any)
 	if !ok {
-		return lost, badInput("entries must hold maps, got %s", kindName(item))
+		return entry, lost, badInput("entries must hold maps, got %s", kindName(item))
 	}
 	schema := usageEntryFields()
 	in, err := decodeFields(schema, raw, true)
 	if err != nil {
-		return lost, err
+		return entry, lost, err
 	}
 	one := &call{engine: c.engine, req: c.req, in: &framework.FieldData{Raw: in.values, Schema: schema}}
 	id, source := one.text(fieldKeyID), one.text(fieldSource)
 	count, refused := one.number("count"), one.number("refused")
-	if count == 0 {
-		lost.count = 0
-	}
+	lost = count != 0
 	switch {
 	case !token.ValidID(id):
-		return lost, badInput("key_id must be %d letters and digits", token.IDLength)
+		return entry, lost, badInput("key_id must be %d letters and digits", token.IDLength)
 	case count < 0 || count > maxReported || refused < 0 || refused > maxReported:
-		return lost, badInput("count and refused must be between 0 and %d", maxReported)
+		return entry, lost, badInput("count and refused must be between 0 and %d", maxReported)
 	}
 	if err := checkLabel(fieldSource, source); err != nil {
-		return lost, err
+		return entry, lost, err
 	}
 	lastUsed, err := reportTime("last_used", one.text("last_used"), now)
 	if err != nil {
-		return lost, err
+		return entry, lost, err
 	}
 	k := c.store.CachedKey(id)
 	if k == nil {
@@ -151,24 +149,24 @@ func (b *Backend) usageEntry(ctx context.Context, c *call, item any, now time.Ti
 		c.logger.Warn("the stored entry of a key is damaged; its uses are counted as verifiers report them", "key_id", id, "error", err)
 		k = standIn(id, one.number(fieldVersion), now)
 	case err != nil:
-		return usageEntry{}, err
+		return entry, false, err
 	case k != nil && !k.Deleted.IsZero() && refused > 0:
 		// It is recorded that a compromised version is still tried, but not counted.
 		count = 0
 	case k == nil || !k.Deleted.IsZero():
-		return usageEntry{}, badInput("key_id: there is no such key")
+		return entry, false, badInput("key_id: there is no such key")
 	}
 	version, ok := k.Version(one.number(fieldVersion))
 	if !ok || version.Number < 1 {
-		return usageEntry{}, badInput("version: the key has no version %d", one.number(fieldVersion))
+		return entry, false, badInput("version: the key has no version %d", one.number(fieldVersion))
 	}
 	networks, err := c.networksIn(one, fieldNetworks, count)
 	if err != nil {
-		return lost, err
+		return entry, lost, err
 	}
 	refusedFrom, err := c.networksIn(one, fieldRefusedNetworks, refused)
 	if err != nil {
-		return lost, err
+		return entry, lost, err
 	}
 	if refused == 0 {
 		refusedFrom = nil
@@ -178,7 +176,7 @@ func (b *Backend) usageEntry(ctx context.Context, c *call, item any, now time.Ti
 	return usageEntry{
 		key: k, version: version, source: usage.SourceName(c.caller(), source), networks: networks, refusedFrom: refusedFrom,
 		count: uint64(count), refused: uint64(refused), lastUsed: lastUsed, code: record.Code(one.text("code")),
-	}, nil
+	}, false, nil
 }
 
 // networksIn returns the networks in a field of an entry, which is about count uses. Unless the verifier says
