@@ -98,10 +98,14 @@ func newUsage(v *Verifier) *usage {
 // not sign off, because this one can use its cache file.
 type boot struct{ id, replaces, ended string }
 
-func (u *usage) reboot() {
+func newBootID() string {
 	var b [12]byte
 	_, _ = rand.Read(b[:]) // it never fails
-	next := boot{id: hex.EncodeToString(b[:])}
+	return hex.EncodeToString(b[:])
+}
+
+func (u *usage) reboot() {
+	next := boot{id: newBootID()}
 	if former := u.boot.Load(); former != nil {
 		next.replaces = former.id
 		if u.v.stats.syncs.Load() == 0 { // the engine does not know that one
@@ -115,15 +119,14 @@ func (u *usage) reboot() {
 func (u *usage) leaveBoot() (former string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	was := u.boot.Load()
-	u.startSeries()
-	b := u.boot.Load()
-	next := boot{id: b.id}
-	if b.replaces == was.id { // else was.ended stands for the file that is left
-		next.ended = was.ended
+	was, next := u.boot.Load(), boot{id: newBootID()}
+	former = was.replaces // the engine has not heard of was.id, and was.ended stands for the file that is left
+	if u.v.stats.syncs.Load() > 0 {
+		former, next.ended = was.id, was.ended
 	}
 	u.boot.Store(&next)
-	return b.replaces
+	u.sequence, u.through, u.refused = 0, time.Time{}, 0
+	return former
 }
 
 // replaceBoot tells the engine that this verifier goes on for one that used another boot. If that had
