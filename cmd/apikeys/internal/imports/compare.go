@@ -26,6 +26,8 @@ type comparison struct {
 	orders map[string]DateOrder
 	// states has the columns that say who is blocked, without those that are always empty.
 	states map[string]bool
+	// hashed is set if the key of some row looks like a digest, and plain if that of some row does not.
+	hashed, plain bool
 }
 
 // mark is the beginning of the hash of a name or a key.
@@ -97,44 +99,14 @@ func (f *File) compare() error {
 	if err != nil {
 		return err
 	}
-	sieve := make([]uint64, min(size/64+1, maxSieve)) // one bit for each byte of the file, and so many bits for each row
-	bits := mark(len(sieve)) * 64
-	hashed, plain := false, false
+	seen := make(markSet, min(size/64+1, maxSieve)) // one bit for each byte of the file, and so many bits for each row
 	err = f.each(func(r record) {
 		for _, m := range marksOf(r) {
-			word, bit := &sieve[m%bits/64], uint64(1)<<(m%64)
-			if *word&bit != 0 {
-				c.shared[m] = nil
-			}
-			*word |= bit
-		}
-		for _, field := range []string{FieldCreated, FieldExpires} {
-			c.orders[field] = c.orders[field].and(orderOf(r.cells[field]))
-		}
-		for cell, text := range r.cells {
-			f.Local = f.Local || (cell == FieldExpires || cell == FieldCreated || stateField(cell) == FieldDisabled) && isLocal(text)
-		}
-		if name := nameIn(r); f.Sample == "" && f.Guessed && strings.ContainsFunc(name, isForeign) {
-			f.Sample = name
-		}
-		c.keys.add(r.cells[FieldKey])
-		for _, key := range secondKeys(r.cells[FieldSecond]) {
-			c.keys.add(key)
-		}
-		if key := token.Unwrap(r.cells[FieldKey]); key != "" {
-			_, err := token.ParseDigest(key)
-			hashed, plain = hashed || err == nil, plain || err != nil
-		}
-		f.HasRole = f.HasRole || strings.TrimSpace(r.cells[FieldRole]) != ""
-		for cell, text := range r.cells {
-			if stateField(cell) == "" {
-				continue
-			}
-			f.HasEnabled = true
-			if !isNothing(strings.TrimSpace(text)) {
-				c.states[cell], c.orders[cell] = true, c.orders[cell].and(orderOf(text))
+			if !seen.add(m) {
+				c.shared[m] = nil // perhaps in several rows
 			}
 		}
+		c.describe(f, r)
 	})
 	if err == nil && len(c.shared) > 0 {
 		err = f.each(func(r record) {
@@ -145,8 +117,50 @@ func (f *File) compare() error {
 			}
 		})
 	}
-	f.known, f.Hashed, f.Unquoted = c, hashed && !plain, c.keys.unquoted()
+	f.known, f.Hashed, f.Unquoted = c, c.hashed && !c.plain, c.keys.unquoted()
 	return err
+}
+
+// markSet is a set of marks. It may take a new mark for a known one, never the reverse.
+type markSet []uint64
+
+// add adds m, and reports whether it is new.
+func (s markSet) add(m mark) bool {
+	word, bit := &s[m/64%mark(len(s))], uint64(1)<<(m%64)
+	known := *word&bit != 0
+	*word |= bit
+	return !known
+}
+
+// describe records in c and f what a row shows about the columns: dates, names, keys, roles and states.
+func (c *comparison) describe(f *File, r record) {
+	for _, field := range []string{FieldCreated, FieldExpires} {
+		c.orders[field] = c.orders[field].and(orderOf(r.cells[field]))
+	}
+	for cell, text := range r.cells {
+		f.Local = f.Local || (cell == FieldExpires || cell == FieldCreated || stateField(cell) == FieldDisabled) && isLocal(text)
+	}
+	if name := nameIn(r); f.Sample == "" && f.Guessed && strings.ContainsFunc(name, isForeign) {
+		f.Sample = name
+	}
+	c.keys.add(r.cells[FieldKey])
+	for _, key := range secondKeys(r.cells[FieldSecond]) {
+		c.keys.add(key)
+	}
+	if key := token.Unwrap(r.cells[FieldKey]); key != "" {
+		_, err := token.ParseDigest(key)
+		c.hashed, c.plain = c.hashed || err == nil, c.plain || err != nil
+	}
+	f.HasRole = f.HasRole || strings.TrimSpace(r.cells[FieldRole]) != ""
+	for cell, text := range r.cells {
+		if stateField(cell) == "" {
+			continue
+		}
+		f.HasEnabled = true
+		if !isNothing(strings.TrimSpace(text)) {
+			c.states[cell], c.orders[cell] = true, c.orders[cell].and(orderOf(text))
+		}
+	}
 }
 
 // each calls look for each row, and Options.Each with their number so far, whose error it returns. An
