@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/vault/sdk/logical"
@@ -15,6 +14,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
@@ -255,11 +255,4 @@ func (c *call) warnOfReplaced(k *keyring.Key, active keyring.Version) {
 const unreadKey = "%s, index %d: the stored entry of this key cannot be read, so that its versions could not be ended; see failures"
 
 // namesText lists the first names: "acme, b and 18 more".
-func namesText(names []string) string {
-	shown := names[:min(len(names), maxNamed)]
-	text := strings.Join(shown, ", ")
-	if more := len(names) - len(shown); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
-}
+func namesText(names []string) string { return phrase.Few(names, maxNamed, len(names)) }

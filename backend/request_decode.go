@@ -18,6 +18,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/redact"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // Limits of what a request may hold. Vault itself refuses bodies over 32 MiB.
@@ -97,11 +98,7 @@ func safeFieldName(name string) string {
 func ignoredWarning(names []string) string {
 	const most = 10
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	more := ""
-	if len(names) > most {
-		names, more = names[:most], fmt.Sprintf(" and %d more", len(names)-most)
-	}
-	return "ignored fields that this path does not have: " + strings.Join(names, ", ") + more
+	return "ignored fields that this path does not have: " + phrase.Few(names, most, len(names))
 }
 
 func sortedNames[V any](m map[string]V) []string {

@@ -6,10 +6,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // Item is something that must become true before an incident is over.
@@ -131,7 +131,7 @@ func (i *Incident) judge(item Item, now time.Time, verifiers []Verifier) (passed
 		passed, evidence = i.clients(i.Counts.Told, one, many, func(h Holder) bool { return !h.Told })
 		if n := i.Counts.Secondary; n > 0 {
 			evidence += fmt.Sprintf("; the overlap of the secondary imported keys of %s has begun, and ends at %s: their clients need the new key, too",
-				count(n, "key"), stamp(i.SecondaryEnds))
+				phrase.Plural(n, "key"), stamp(i.SecondaryEnds))
 		}
 		return passed, evidence
 	case ItemAdopted:
@@ -148,14 +148,14 @@ const uncounted = "the affected keys are being counted"
 // ended judges whether every affected version has ended.
 func (i *Incident) ended(now time.Time) (bool, string) {
 	w := &i.Work
-	affected := fmt.Sprintf("%s of %s", count(w.Versions, "version"), count(w.Done, "key"))
+	affected := fmt.Sprintf("%s of %s", phrase.Plural(w.Versions, "version"), phrase.Plural(w.Done, "key"))
 	switch {
 	case i.Finished.IsZero() && w.Done == 0:
 		return false, goesOn
 	case i.Finished.IsZero():
 		return false, goesOn + ": so far it has come to " + affected
 	case w.Unended > 0:
-		return false, fmt.Sprintf("%s could not be changed, see failures: correct the cause, and use action=resume", count(w.Unended, "key"))
+		return false, fmt.Sprintf("%s could not be changed, see failures: correct the cause, and use action=resume", phrase.Plural(w.Unended, "key"))
 	case i.AsOf.IsZero():
 		return false, uncounted
 	case i.accepts(now):
@@ -165,7 +165,7 @@ func (i *Incident) ended(now time.Time) (bool, string) {
 	}
 	evidence := "Vault refuses " + affected
 	if i.UnknownTokens > 0 {
-		evidence += fmt.Sprintf("; %s more had no key here", count(i.UnknownTokens, "token"))
+		evidence += fmt.Sprintf("; %s more had no key here", phrase.Plural(i.UnknownTokens, "token"))
 	}
 	return true, evidence
 }
@@ -203,7 +203,7 @@ func (i *Incident) edge(now time.Time, verifiers []Verifier) (bool, string) {
 		}
 	}
 	if len(behind) > 0 && !i.edgeHasPassed() {
-		return false, fmt.Sprintf("%d of %s may still accept an old key: %s at the latest", len(behind), count(len(verifiers), "verifier"), names(behind, len(behind)))
+		return false, fmt.Sprintf("%d of %s may still accept an old key: %s at the latest", len(behind), phrase.Plural(len(verifiers), "verifier"), phrase.Few(behind, maxNamed, len(behind)))
 	}
 	switch len(verifiers) {
 	case 0:
@@ -244,7 +244,7 @@ func (i *Incident) clients(n int, one, many string, waits func(Holder) bool) (bo
 	if n == 1 || all == 1 {
 		many = one
 	}
-	evidence := fmt.Sprintf("%d of %s %s", n, count(all, "holder"), many)
+	evidence := fmt.Sprintf("%d of %s %s", n, phrase.Plural(all, "holder"), many)
 	var waiting []string
 	for _, h := range i.Holders {
 		if waits(h) {
@@ -252,10 +252,10 @@ func (i *Incident) clients(n int, one, many string, waits func(Holder) bool) (bo
 		}
 	}
 	if len(waiting) > 0 {
-		evidence += "; waiting for " + names(waiting, all-n)
+		evidence += "; waiting for " + phrase.Few(waiting, maxNamed, all-n)
 	}
 	if i.Counts.MissingSuccessors > 0 {
-		evidence += fmt.Sprintf("; %s had to be left without a new one, see failures", count(i.Counts.MissingSuccessors, "key"))
+		evidence += fmt.Sprintf("; %s had to be left without a new one, see failures", phrase.Plural(i.Counts.MissingSuccessors, "key"))
 	}
 	return false, evidence
 }
@@ -275,7 +275,7 @@ func (i *Incident) toldBy() string {
 	if len(told) == 0 {
 		return ""
 	}
-	return " (" + names(told, i.Counts.ToldOnly) + ")"
+	return " (" + phrase.Few(told, maxNamed, i.Counts.ToldOnly) + ")"
 }
 
 // quiet judges whether nobody has tried an affected version for the quiet period.
@@ -309,24 +309,6 @@ func (i *Incident) quiet(now time.Time) (bool, string) {
 // quietFrom returns since when nobody has tried an affected version that had ended.
 func (i *Incident) quietFrom() time.Time {
 	return clock.Later(clock.Later(i.Finished, i.Work.Ends), i.Tried.Time)
-}
-
-// count returns a number with its noun: "1 key", "20 keys".
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
-// names joins the first maxNamed of some names, and says how many are missing of all.
-func names(some []string, all int) string {
-	shown := some[:min(len(some), maxNamed)]
-	text := strings.Join(shown, ", ")
-	if more := all - len(shown); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
 }
 
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

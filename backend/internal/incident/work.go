@@ -15,6 +15,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/panics"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/worker"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // chunk is how many keys are done between two writes of the incident.
@@ -148,16 +149,16 @@ var errBegunAnew = errors.New("the work has begun anew")
 func (i *Incident) finish(now time.Time) {
 	i.Finished = now
 	w := &i.Work
-	text := fmt.Sprintf("the work is done: %s of %s", count(w.Versions, "version"), count(w.Done, "key"))
+	text := fmt.Sprintf("the work is done: %s of %s", phrase.Plural(w.Versions, "version"), phrase.Plural(w.Done, "key"))
 	made, failed := i.Counts.Made, i.Failed()
 	if i.AsOf.IsZero() { // a process that was started during the work has yet to count the keys
 		made, failed = 0, w.Unended
 	}
 	if made > 0 {
-		text += ", with " + count(made, "successor")
+		text += ", with " + phrase.Plural(made, "successor")
 	}
 	if failed > 0 {
-		text += fmt.Sprintf("; %s failed", count(failed, "key"))
+		text += fmt.Sprintf("; %s failed", phrase.Plural(failed, "key"))
 	}
 	i.Timeline.Add(now, "", text)
 }

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // Behind is a key with clients that need help to change to its new version.
@@ -111,5 +111,5 @@ func Names(clients []engine.Laggard) string {
 			names = append(names, name)
 		}
 	}
-	return console.Few(names, 3, len(names))
+	return phrase.Few(names, 3, len(names))
 }

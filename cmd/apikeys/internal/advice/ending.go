@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // daysAhead is how many days, beginning with today, are looked ahead.
@@ -48,7 +48,7 @@ func (e *endingKeys) add(a *Advisor, k *engine.Key) {
 func (e *endingKeys) findings(a *Advisor) []Finding {
 	if more := e.all - len(e.first); more > 0 {
 		return append(e.first, Finding{Urgency: Someday, Cause: causeEnding, Keys: more, Advice: Advice{
-			Text:    fmt.Sprintf("%s more will end within %d days. This list has their expire_time.", console.Plural(more, "key"), daysAhead),
+			Text:    fmt.Sprintf("%s more will end within %d days. This list has their expire_time.", phrase.Plural(more, "key"), daysAhead),
 			Command: a.Commands.Apikeys("keys", "-format=json"),
 		}})
 	}

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
 
@@ -34,8 +34,8 @@ func State(state, mode string) string {
 
 // Progress returns a text about what was done with the keys of an incident so far.
 func Progress(i *engine.Incident) string {
-	versions := fmt.Sprintf("%s of %s", console.Plural(i.Versions, "version"), console.Plural(i.Done, "key"))
-	successors := ", with " + console.Plural(i.Successors, "successor")
+	versions := fmt.Sprintf("%s of %s", phrase.Plural(i.Versions, "version"), phrase.Plural(i.Done, "key"))
+	successors := ", with " + phrase.Plural(i.Successors, "successor")
 	switch {
 	case i.Done == 0 && (i.State == "working" || i.State == "paused"):
 		return "No key was processed yet."
@@ -79,7 +79,7 @@ func undecidedText(i *engine.Incident) string {
 	case by != "":
 		return fmt.Sprintf("The keys were ended by incident %s. Close this one.", by)
 	case replaced > 0:
-		return fmt.Sprintf("Another incident has made new versions of %s. The old versions of %d are still accepted.", console.Plural(replaced, "key"), accepted)
+		return fmt.Sprintf("Another incident has made new versions of %s. The old versions of %d are still accepted.", phrase.Plural(replaced, "key"), accepted)
 	case len(i.Affected) == 0:
 		return nothing + "."
 	case accepted == 0:

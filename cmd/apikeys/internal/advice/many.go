@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // unreadRollovers are the rollovers that need somebody and are not named one by one, because
@@ -34,7 +34,7 @@ func worstRollovers(list *engine.RolloverList) ([]string, *unreadRollovers, erro
 // to see them.
 func (u *unreadRollovers) finding(ctx context.Context, a *Advisor) (Finding, error) {
 	f := Finding{Urgency: Soon, Advice: Advice{
-		Text:    console.Plural(u.failed+len(u.ending), "more rollover") + " need attention, too",
+		Text:    phrase.Plural(u.failed+len(u.ending), "more rollover") + " need attention, too",
 		Command: a.Commands.Apikeys("keys", "-left-behind"),
 	}}
 	switch {

@@ -9,8 +9,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // refusedClients returns a finding for each key that is being refused. All clients of a disabled role are
@@ -52,7 +52,7 @@ func refusedClients(ctx context.Context, a *Advisor) ([]Finding, error) {
 		found = append(found, a.disabledRole(urgencyOf(&byRole[role][0].Remedy), role, &byRole[role][0].Decision, names))
 	}
 	if more.Keys > 0 {
-		more.Text = fmt.Sprintf("%s more were refused in the last day. This shows those that still are.", console.Plural(more.Keys, "key"))
+		more.Text = fmt.Sprintf("%s more were refused in the last day. This shows those that still are.", phrase.Plural(more.Keys, "key"))
 		more.Command = a.Commands.Apikeys("keys", "-refused")
 		found = append(found, more)
 	}
@@ -75,4 +75,4 @@ func (a *Advisor) describe(ctx context.Context, k *engine.RefusedKey, f *Finding
 }
 
 // some returns the first names as text, and how many more there are.
-func some(names []string) string { return console.Few(names, 5, len(names)) }
+func some(names []string) string { return phrase.Few(names, 5, len(names)) }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 const (
@@ -164,7 +165,7 @@ func (a *Advisor) StillFrom(clients []engine.Laggard) string {
 		text += fmt.Sprintf("; %s %s", n.Network, last(n))
 	}
 	if len(all) > most {
-		text += fmt.Sprintf("; and %s", console.Plural(len(all)-most, "other network"))
+		text += fmt.Sprintf("; and %s", phrase.Plural(len(all)-most, "other network"))
 	}
 	return text + "."
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // ownName is the name in the metadata of a key that has the customer's own name.
@@ -69,7 +70,7 @@ func (a *Advisor) summary(alike []Finding) Finding {
 	if sum.Urgency == Known {
 		sum.By = time.Time{}
 	}
-	sum.Text = fmt.Sprintf("%s%s: %s.", console.Subject(sum.Keys, "key", words.one, words.many), words.what, console.Few(names, 3, sum.Keys))
+	sum.Text = fmt.Sprintf("%s%s: %s.", console.Subject(sum.Keys, "key", words.one, words.many), words.what, phrase.Few(names, 3, sum.Keys))
 	sum.Command = a.Commands.Apikeys("keys", words.flag)
 	return sum
 }

@@ -20,6 +20,8 @@ import (
 	"unicode"
 
 	"golang.org/x/term"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // The formats of the output.
@@ -186,28 +188,10 @@ func Date(t time.Time) string {
 	return t.UTC().Format("2006-01-02 15:04")
 }
 
-// Plural returns a number with its noun: 1 key, 2 keys.
-func Plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
 // Subject returns a number with its noun and verb, which is one for 1 and more otherwise: 1 key is, 2 keys are.
 func Subject(n int, noun, one, more string) string {
 	if n == 1 {
 		more = one
 	}
-	return Plural(n, noun) + " " + more
-}
-
-// Few returns the first names as text, at most most of them, and how many more there are of all.
-func Few(names []string, most, all int) string {
-	names = names[:min(len(names), most)]
-	text := strings.Join(names, ", ")
-	if more := all - len(names); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
+	return phrase.Plural(n, noun) + " " + more
 }

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/picture"
 )
 
@@ -87,7 +87,7 @@ func (c *Change) line() string {
 	}
 	text += words(c.Health) + ", " + c.progress(c.Time)
 	if len(c.Left) > 0 {
-		text += "; left: " + console.Few(engine.ShownSources(c.Left), maxLeft, len(c.Left))
+		text += "; left: " + phrase.Few(engine.ShownSources(c.Left), maxLeft, len(c.Left))
 	}
 	return text
 }

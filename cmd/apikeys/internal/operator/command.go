@@ -28,6 +28,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/advice"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 )
 
@@ -83,7 +84,7 @@ func (s *session) advisor() *advice.Advisor {
 }
 
 // plural returns a number with its noun.
-var plural = console.Plural
+var plural = phrase.Plural
 
 // usageError means that the command was typed wrongly.
 type usageError struct{ text string }

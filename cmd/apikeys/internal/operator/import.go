@@ -10,13 +10,14 @@ import (
 	"slices"
 	"strings"
 	"time"
-	_ "time/tzdata" // for -timezone, on systems without zone files
+	_ "time/tzdata"
 
 	"golang.org/x/text/encoding/htmlindex"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/handover"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/imports"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // importOptions says what to import, and how.
@@ -246,7 +247,7 @@ func describe(s *session, opts *importOptions, file *imports.File) {
 		{"There is no column ", file.Missing, "."},
 	} {
 		if n := len(say.columns); n > 0 {
-			s.Note("%s%s%s", say.what, console.Plain(console.Few(say.columns, maxColumns, n)), say.then)
+			s.Note("%s%s%s", say.what, console.Plain(phrase.Few(say.columns, maxColumns, n)), say.then)
 		}
 	}
 	if n := len(file.Status); n > 0 {

@@ -8,8 +8,8 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 const (
@@ -35,7 +35,7 @@ func (k *someKeys) add(name string) {
 	}
 }
 
-func (k someKeys) String() string { return console.Few(k.names, maxSomeKeys, k.n) }
+func (k someKeys) String() string { return phrase.Few(k.names, maxSomeKeys, k.n) }
 
 // disableBlocked handles the refused items whose customer is blocked in the file, and whose
 // key is enabled in the engine. With -disable it disables these keys, or only counts them if

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // checkRole returns an error with the names of the existing roles if role is not one of
@@ -45,7 +45,7 @@ func rolesThereAre(ctx context.Context, s *session) string {
 	case len(names) == 0:
 		return ". Make one, such as: " + s.commands.Write("roles/partner", "overlap_period=30d")
 	case len(names) > most:
-		return fmt.Sprintf(". Roles: %s, which this lists: %s", console.Few(names, most, len(names)), s.commands.List("roles"))
+		return fmt.Sprintf(". Roles: %s, which this lists: %s", phrase.Few(names, most, len(names)), s.commands.List("roles"))
 	}
 	return ". Roles: " + strings.Join(names, ", ")
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/picture"
 )
 
@@ -131,7 +132,7 @@ func namesLeft(all []engine.Laggard, now time.Time) string {
 		}
 		names = append(names, name)
 	}
-	return console.Few(names, maxLeft, len(all))
+	return phrase.Few(names, maxLeft, len(all))
 }
 
 // draw returns a picture of the versions that are accepted, or that clients still use.

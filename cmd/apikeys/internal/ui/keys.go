@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // keysOnPage is how many keys a page has.
@@ -93,7 +93,7 @@ func (s *server) matchingKeys(ctx context.Context, q *question, role, state stri
 			}
 		}
 		read += len(page)
-		q.progress(console.Plural(read, "key") + " read ...")
+		q.progress(phrase.Plural(read, "key") + " read ...")
 	}
 	return names, rows, nil
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // moment is a time in the form in which a page shows it. The page says once that all times
@@ -55,9 +55,9 @@ func words(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
 	case d < time.Hour:
-		return console.Plural(int(d/time.Minute), "minute")
+		return phrase.Plural(int(d/time.Minute), "minute")
 	case d < 2*day:
-		return console.Plural(int(d/time.Hour), "hour")
+		return phrase.Plural(int(d/time.Hour), "hour")
 	}
-	return console.Plural(int(d/day), "day")
+	return phrase.Plural(int(d/day), "day")
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/advice"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // overview is the first page. It shows what needs somebody, and what will happen in the
@@ -62,7 +62,7 @@ func (s *server) overview(ctx context.Context, q *question) (any, error) {
 	look.Keys = func(page []engine.Key) {
 		o.Keys += len(page)
 		coming.keys(page)
-		q.progress(console.Plural(o.Keys, "key") + " read ...")
+		q.progress(phrase.Plural(o.Keys, "key") + " read ...")
 	}
 	look.Urgent = func(found []advice.Finding) { // the other checks may read every key, which takes a while
 		q.first = &overview{Groups: s.byUrgency(found), Count: len(found), Looking: true}
@@ -193,7 +193,7 @@ func (w *week) days(s *server) []day {
 	}
 	for i := range days {
 		for _, kind := range slices.Sorted(maps.Keys(days[i].others)) {
-			days[i].More = append(days[i].More, console.Plural(days[i].others[kind], "more "+kind))
+			days[i].More = append(days[i].More, phrase.Plural(days[i].others[kind], "more "+kind))
 		}
 	}
 	return days

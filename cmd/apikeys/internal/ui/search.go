@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/advice"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 const (
@@ -66,7 +66,7 @@ func (s *server) search(ctx context.Context, q *question) (any, error) {
 	}
 	// This reads all keys. It is worth that if no name matches, or if a customer number may be in a name by chance.
 	if text != "" && (len(names) == 0 || !more && !strings.EqualFold(names[0], text) && strings.ContainsAny(text, "0123456789")) {
-		found, err := q.engine.OfCustomer(ctx, text, mostFound+1, func(n int) { q.progress(console.Plural(n, "key") + " read ...") })
+		found, err := q.engine.OfCustomer(ctx, text, mostFound+1, func(n int) { q.progress(phrase.Plural(n, "key") + " read ...") })
 		if err != nil && !engine.IsForbidden(err) && !engine.IsMissing(err) {
 			return nil, err
 		}
