@@ -155,7 +155,7 @@ func (r *rated) use(n int, names ...string) {
 		for _, name := range names {
 			entries = append(entries, object{fieldKeyID: r.ids[name], fieldVersion: 1, fieldSource: "eu", "count": n})
 		}
-		r.write("usage", object{"verifier": "edge", "boot": "1", "sequence": r.sequence, "reported_through": stamp(r.clock.Now()), "entries": entries})
+		r.write("usage", object{"verifier": "edge", "boot": "1", "sequence": r.sequence, "reported_through": clock.Stamp(r.clock.Now()), "entries": entries})
 	}
 	r.flush()
 }

@@ -699,7 +699,7 @@ func TestACodeLivesForTheOverlapThatBeganWithIt(t *testing.T) {
 	m.delivered()
 	posts := b.posts()
 	last := posts[len(posts)-1]
-	if last.data["version"] != 1.0 || last.data["claim_expires"] != stamp(epoch.Add(time.Hour)) {
+	if last.data["version"] != 1.0 || last.data["claim_expires"] != clock.Stamp(epoch.Add(time.Hour)) {
 		t.Errorf("the code of version 1 is %v", last.data)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/verifiers"
 )
@@ -181,7 +182,7 @@ func cuts() map[string]cut {
 		return status
 	}
 	report := func(w *cutWorld) int {
-		return post("usage", object{"verifier": "edge", "boot": "b", "sequence": 1, "reported_through": stamp(epoch), "entries": []any{
+		return post("usage", object{"verifier": "edge", "boot": "b", "sequence": 1, "reported_through": clock.Stamp(epoch), "entries": []any{
 			object{fieldKeyID: w.acmeID, fieldVersion: 1, fieldSource: "eu", "count": 5}}})(w)
 	}
 	renew := func(w *cutWorld) int { return w.renew(w.lease, 2*time.Hour).status }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 	"pgregory.net/rapid"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // customer installs keys by hand, and knows only what the page and the mails have said.
@@ -63,7 +65,7 @@ func (c *customer) replace() {
 	c.told(a.data[fieldOverlapEnds])
 	if rapid.IntRange(0, 3).Draw(c.T, "passes it on") == 0 {
 		c.m.code(c.next)
-		c.told(stamp(c.m.clock.Now().Add(time.Duration(number(c, a.data[fieldOverlapPeriod])) * time.Second)))
+		c.told(clock.Stamp(c.m.clock.Now().Add(time.Duration(number(c, a.data[fieldOverlapPeriod])) * time.Second)))
 	}
 }
 
@@ -79,7 +81,7 @@ func (c *customer) day() {
 		c.install()
 	}
 	if code := c.m.code(c.installed); code != "VALID" {
-		c.Fatalf("at %s the customer is refused: %s", stamp(c.m.clock.Now()), code)
+		c.Fatalf("at %s the customer is refused: %s", clock.Stamp(c.m.clock.Now()), code)
 	}
 	c.m.tell()
 	c.m.clock.Advance(wholeDay)
@@ -87,7 +89,7 @@ func (c *customer) day() {
 	for key, end := range c.ends {
 		if c.m.clock.Now().After(end) {
 			if delete(c.ends, key); c.m.code(key) == "VALID" {
-				c.Fatalf("at %s a key from before the precaution is accepted", stamp(c.m.clock.Now()))
+				c.Fatalf("at %s a key from before the precaution is accepted", clock.Stamp(c.m.clock.Now()))
 			}
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
@@ -152,7 +153,7 @@ func (w *cutWorld) prepareDowngrade() (first []olderStep, probes map[string]olde
 	w.write("roles/shut", object{"prefix": "tm_shut"})
 	plain := object{fieldRole: "plain"}
 	probes = map[string]olderStep{
-		"expired":            verify(w.key("expires", object{fieldRole: "plain", fieldExpireTime: stamp(w.clock.Now().Add(time.Hour))})),
+		"expired":            verify(w.key("expires", object{fieldRole: "plain", fieldExpireTime: clock.Stamp(w.clock.Now().Add(time.Hour))})),
 		"of a disabled role": verify(w.key("shut", object{fieldRole: "shut"})),
 		"secondary":          verify("secondary-elsewhere-0123456789"),
 		"address":            {Op: logical.ReadOperation, Path: "static-creds/ops@acme.example"},

@@ -735,7 +735,7 @@ func TestEveryListedVerifierCanBeRead(t *testing.T) {
 func TestACacheThatReportsNothingDelaysRetirement(t *testing.T) {
 	t.Parallel()
 	report := func(m *mount, sequence int) {
-		m.write("usage", object{"verifier": "eu-1", "boot": "b", "sequence": sequence, "reported_through": stamp(m.clock.Now()), "entries": []any{}})
+		m.write("usage", object{"verifier": "eu-1", "boot": "b", "sequence": sequence, "reported_through": clock.Stamp(m.clock.Now()), "entries": []any{}})
 	}
 	for what, c := range map[string]struct {
 		ask, after func(m *mount)

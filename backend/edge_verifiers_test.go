@@ -97,7 +97,7 @@ func TestANewVerifierSurvivesACrash(t *testing.T) {
 	m.secret(leaked)
 	m.clock.Advance(time.Minute)
 	read := m.read("verifiers/gw")
-	if read["heard_since_start"] != false || read["live"] != false || read["accepts_until"] != stamp(epoch.Add(10*time.Minute)) {
+	if read["heard_since_start"] != false || read["live"] != false || read["accepts_until"] != clock.Stamp(epoch.Add(10*time.Minute)) {
 		t.Errorf("it is shown as %v", read)
 	}
 	m.write("incidents/i", object{"mode": "replace", "tokens": leaked, "reason": "found"})
@@ -142,7 +142,7 @@ func TestAVerifierShowsWhatItMeets(t *testing.T) {
 	m.clock.Advance(time.Hour)
 	gateway.poll(m, object{"unknown_keys": 900})
 	read := m.read("verifiers/us-1")
-	if number(t, read["unknown_keys"]) != 900 || number(t, read["accepted"]) != 0 || read["last_unknown_time"] != stamp(epoch) {
+	if number(t, read["unknown_keys"]) != 900 || number(t, read["accepted"]) != 0 || read["last_unknown_time"] != clock.Stamp(epoch) {
 		t.Errorf("a verifier that meets only unknown keys is shown as %v", read)
 	}
 	for i, source := range []string{"us", "eu", "us"} {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 )
 
@@ -177,7 +178,7 @@ func TestEvidenceIsCutByTimeAndPage(t *testing.T) {
 		m.clock.Advance(time.Hour)
 		m.rotate("acme", object{"overlap_period": 0})
 	}
-	at := func(hour int) string { return stamp(epoch.Add(time.Duration(hour) * time.Hour)) }
+	at := func(hour int) string { return clock.Stamp(epoch.Add(time.Duration(hour) * time.Hour)) }
 	for _, tc := range []struct {
 		data        object
 		first, last int // versions: number n ended n hours after the beginning

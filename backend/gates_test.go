@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
@@ -156,7 +157,7 @@ func TestVerifiersOfBeforeHonourExpireTime(t *testing.T) {
 			r := m.lookedUp("acme", nil, unknown...)
 			for i, presented := range tokens {
 				if got := r.Verify(m.clock.Now(), record.Query{Digest: token.Sum(presented)}).Code; got != code {
-					t.Errorf("at %s a verifier that does not know %v answers %s to version %d, want %s", stamp(m.clock.Now()), unknown, got, i+1, code)
+					t.Errorf("at %s a verifier that does not know %v answers %s to version %d, want %s", clock.Stamp(m.clock.Now()), unknown, got, i+1, code)
 				}
 			}
 		}

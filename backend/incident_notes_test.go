@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/vault/sdk/logical"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // TestAnUndecidedIncidentNamesTheOneThatEndedItsKeys checks that nobody has to decide about keys that
@@ -54,7 +56,7 @@ func TestANoteSaysWhoHasToldTheClient(t *testing.T) {
 		}
 	}
 	stands("before the note", "0 of 1 holder", "waiting", false)
-	at := stamp(m.clock.Now())
+	at := clock.Stamp(m.clock.Now())
 	if noted := m.write("incidents/i", object{"action": "note", "keys": "acme", "reason": "called them"}); itemsOf(t, noted)["told"] != "passed" {
 		t.Errorf("after the note the checklist is %v", noted["checklist"])
 	}

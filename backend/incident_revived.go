@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/rollover"
 )
@@ -19,6 +20,6 @@ func (c *call) warnRevived(named rollover.Suspects, k *keyring.Key, v *keyring.V
 			"new key, hand that over, and end this version with revoke", v.Number))
 	case !v.Lapsed() && !v.AcceptedAt(now):
 		c.warn(fmt.Sprintf("version %d was ended on purpose at %s, and is accepted again: the history of the key says by whom and why. "+
-			"To undo this, end it with retire and force=true", v.Number, stamp(v.EndedTime)))
+			"To undo this, end it with retire and force=true", v.Number, clock.Stamp(v.EndedTime)))
 	}
 }

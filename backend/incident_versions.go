@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/incident"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/rollover"
@@ -113,7 +114,7 @@ func (c *call) tellAccepted(ctx context.Context, all unfinishedIncidents, k, nex
 			about = " (incident " + strings.Join(ids, ", ") + ")"
 		}
 		c.warn(fmt.Sprintf("version %d has leaked%s, and can be used by third parties until %s. If the client only lacks its new key, "+
-			"hand that over, and end this version with revoke", v.Number, about, stamp(v.AcceptedUntil)))
+			"hand that over, and end this version with revoke", v.Number, about, clock.Stamp(v.AcceptedUntil)))
 	}
 	return nil
 }

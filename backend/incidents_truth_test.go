@@ -50,7 +50,7 @@ func TestASecondIncidentWaitsForTheSameOverlap(t *testing.T) {
 			t.Errorf("%s: the second incident is %v", name, two)
 		}
 		for _, id := range []string{"one", "two"} {
-			if why, end := evidenceOfItem(t, m.read("incidents/"+id), "ended"), stamp(m.clock.Now().Add(5*time.Minute)); !strings.Contains(why, "accepted until "+end) {
+			if why, end := evidenceOfItem(t, m.read("incidents/"+id), "ended"), clock.Stamp(m.clock.Now().Add(5*time.Minute)); !strings.Contains(why, "accepted until "+end) {
 				t.Errorf("%s: the incident %s says %q, and the version ends at %s", name, id, why, end)
 			}
 		}
@@ -297,7 +297,7 @@ func TestAnInterruptedIncidentNeedsNoTick(t *testing.T) {
 	m.client("acme")
 	m = newMountOn(t, m.memory, m.memory, clock.NewManual(m.clock.Now().Add(time.Hour)))
 	m.clock.Advance(time.Second)
-	eventually(t, "the keys counted", func() bool { return m.read("incidents/i")["as_of"] == stamp(m.clock.Now()) })
+	eventually(t, "the keys counted", func() bool { return m.read("incidents/i")["as_of"] == clock.Stamp(m.clock.Now()) })
 	m.wantItems("after a restart", "i", map[string]string{"ended": "passed", "told": "passed", "adopted": "passed"})
 }
 
@@ -359,7 +359,7 @@ func TestAnIncidentThatIsClosedAtOnceWasCompleted(t *testing.T) {
 	m.client("acme")
 	m.clock.Advance(11 * time.Second)
 	closed := m.write("incidents/i", object{"action": "close"})
-	if closed["state"] != "closed" || closed["completed_time"] != stamp(m.clock.Now()) {
+	if closed["state"] != "closed" || closed["completed_time"] != clock.Stamp(m.clock.Now()) {
 		t.Errorf("closed, the incident is %v", closed)
 	}
 	b.wait(t, "the completion", func(p arrival) bool { return p.kind == "incident.completed" })
@@ -410,11 +410,11 @@ func TestNobodyWaitsForAKeyThatIsOver(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
 	m.role(nil)
-	m.key("acme", object{"expire_time": stamp(m.clock.Now().Add(time.Hour))})
+	m.key("acme", object{"expire_time": clock.Stamp(m.clock.Now().Add(time.Hour))})
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
 	m.wantItems("before the end", "i", map[string]string{"told": "waiting", "adopted": "waiting"})
 	m.pass(time.Hour + time.Minute)
 	m.wantItems("after the end", "i", map[string]string{"told": "passed", "adopted": "passed"})
-	m.write("keys/acme", object{"expire_time": stamp(m.clock.Now().Add(time.Hour))})
+	m.write("keys/acme", object{"expire_time": clock.Stamp(m.clock.Now().Add(time.Hour))})
 	m.wantItems("prolonged", "i", map[string]string{"told": "waiting", "adopted": "waiting"})
 }

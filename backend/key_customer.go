@@ -44,7 +44,7 @@ func (c *call) warnOfOffer(before, after *keyring.Key) {
 	}
 	end := "is refused from now on"
 	if v.State == keyring.StateRetiring {
-		end = "ends at " + stamp(v.OverlapEnds)
+		end = "ends at " + clock.Stamp(v.OverlapEnds)
 	}
 	c.warn(fmt.Sprintf("the customer has got version %d at rotate-self, and may be about to install it. It %s: tell the customer", v.Number, end))
 }
@@ -58,6 +58,6 @@ func (c *call) warnOfRecentRotation(before, after *keyring.Key) {
 	}
 	if slices.ContainsFunc(before.Versions, func(v keyring.Version) bool { return inOverlap(&v, after.Recorded) }) {
 		c.warn(fmt.Sprintf("this key was replaced lately: version %d has been active only since %s, and its client has to change once more. "+
-			"The history of the key says who has replaced it, and why", was.Number, stamp(was.ActivatedTime)))
+			"The history of the key says who has replaced it, and why", was.Number, clock.Stamp(was.ActivatedTime)))
 	}
 }

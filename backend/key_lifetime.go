@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
@@ -73,7 +74,7 @@ func endWords(k *keyring.Key) string {
 	if k.ExpireTime.IsZero() {
 		return "expire_time removed"
 	}
-	return "expire_time " + stamp(k.ExpireTime)
+	return "expire_time " + clock.Stamp(k.ExpireTime)
 }
 
 // warnClosed adds a warning if the key in the answer is refused as a whole.

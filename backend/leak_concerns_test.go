@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
@@ -204,7 +205,7 @@ func TestAnImportedKeyIsNamedByItsDigest(t *testing.T) {
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, "incidents/log", ask, "none belongs to a key")
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, "incidents/log", object{"sha256": "abc", "mode": "end"}, "sha256, index 0")
 	m.key("acme", object{fieldImportKey: primary, fieldImportPrevious: []any{secondary}})
-	ends, a := stamp(m.clock.Now().Add(time.Hour)), m.write("incidents/log", dry)
+	ends, a := clock.Stamp(m.clock.Now().Add(time.Hour)), m.write("incidents/log", dry)
 	if row := aMap(t, list(t, a["would"])[0]); toJSON([]any{a["sha256_found"], row["versions"], row["secondary"]}) != "[[1],[2],[1]]" || row["secondary_overlap_ends"] != ends {
 		t.Errorf("the preview is %v", a)
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/vault/sdk/logical"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // stored returns the answer of keys/<name>, or for a leased key the same fields from
@@ -52,8 +54,8 @@ func (x *modelMachine) differs(k *refKey, shown object) string {
 	if scopes == nil {
 		scopes = x.ref.roles[k.role].scopes
 	}
-	if end := shown[fieldExpireTime]; !k.leased && (end == nil) != k.expire.IsZero() || end != nil && end != stamp(k.expire) {
-		return fmt.Sprintf("its expire_time is %v, want %s", end, stamp(k.expire))
+	if end := shown[fieldExpireTime]; !k.leased && (end == nil) != k.expire.IsZero() || end != nil && end != clock.Stamp(k.expire) {
+		return fmt.Sprintf("its expire_time is %v, want %s", end, clock.Stamp(k.expire))
 	}
 	if own, there := shown[fieldScopes]; there && fmt.Sprint(own) != fmt.Sprint(scopes) {
 		return fmt.Sprintf("its scopes are %v, want %v", own, scopes)
@@ -83,8 +85,8 @@ func (x *modelMachine) differs(k *refKey, shown object) string {
 			delete(want, fieldExpireTime)
 		}
 		for field, t := range want {
-			if text, there := one[field].(string); there != !t.IsZero() || there && text != stamp(t) {
-				return fmt.Sprintf("%s of version %d is %v, the model says %s", field, v.number, one[field], stamp(t))
+			if text, there := one[field].(string); there != !t.IsZero() || there && text != clock.Stamp(t) {
+				return fmt.Sprintf("%s of version %d is %v, the model says %s", field, v.number, one[field], clock.Stamp(t))
 			}
 		}
 	}
@@ -153,7 +155,7 @@ func (x *modelMachine) check() {
 	defer func() { x.fault = fault }()
 	x.look()
 	if diff := x.fits(x.ref); diff != "" {
-		x.Fatalf("at %s %s", stamp(x.now()), diff)
+		x.Fatalf("at %s %s", clock.Stamp(x.now()), diff)
 	}
 	for name, k := range x.ref.keys {
 		x.checkRecorded(name, k)
@@ -181,7 +183,7 @@ func (x *modelMachine) checkRecorded(name string, k *refKey) {
 		x.Fatalf("%s: %v", name, err)
 	}
 	if stored.Recorded.Before(k.recorded) && x.now().Before(k.recorded) || stored.Recorded.After(x.latest) {
-		x.Fatalf("%s was last changed at %s, the model says %s, and the clock has shown %s at most", name, stamp(stored.Recorded), stamp(k.recorded), stamp(x.latest))
+		x.Fatalf("%s was last changed at %s, the model says %s, and the clock has shown %s at most", name, clock.Stamp(stored.Recorded), clock.Stamp(k.recorded), clock.Stamp(x.latest))
 	}
 	k.recorded = stored.Recorded
 }
@@ -191,12 +193,12 @@ func (x *modelMachine) checkServed(name string, k *refKey) {
 	a := x.m.request(logical.ReadOperation, "static-creds/"+name, nil)
 	status, v := k.served(x.now())
 	if a.status != status {
-		x.Fatalf("at %s static-creds of %s answers %s, the model says %d", stamp(x.now()), name, a, status)
+		x.Fatalf("at %s static-creds of %s answers %s, the model says %d", clock.Stamp(x.now()), name, a, status)
 	}
 	if status != http.StatusOK {
 		aged := slices.ContainsFunc(k.versions, func(v *refVersion) bool { return !v.expire.IsZero() && !k.now(x.now()).Before(v.expire) })
 		if active := k.in("active"); !k.dormant && !aged && (active == nil || active.readable) {
-			x.Fatalf("at %s nobody can read %s, and nobody has ended it", stamp(x.now()), name)
+			x.Fatalf("at %s nobody can read %s, and nobody has ended it", clock.Stamp(x.now()), name)
 		}
 		return
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 	"pgregory.net/rapid"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/webhook"
 )
 
@@ -69,7 +70,7 @@ func (x *modelMachine) deliver() {
 	}
 	for _, c := range x.ref.claims {
 		if c.message == "" && !c.passed && !failed && x.ref.hook.enabled {
-			x.Fatalf("at %s nobody was told that version %d of %s is active", stamp(x.now()), c.version, c.id)
+			x.Fatalf("at %s nobody was told that version %d of %s is active", clock.Stamp(x.now()), c.version, c.id)
 		}
 	}
 }
@@ -119,7 +120,7 @@ func (x *modelMachine) arrive(p arrival) {
 	case (c.used || c.unsure != 0) && expires.Truncate(time.Second).Equal(c.expires.Truncate(time.Second)):
 		expires = c.expires
 	default:
-		x.Fatalf("at %s the code of %s is good until %s, the model says %s", stamp(x.now()), message, stamp(expires), stamp(whole))
+		x.Fatalf("at %s the code of %s is good until %s, the model says %s", clock.Stamp(x.now()), message, clock.Stamp(expires), clock.Stamp(whole))
 	}
 	c.code, c.expires = x.m.secret(code), expires
 }
@@ -250,7 +251,7 @@ func (x *modelMachine) checkClaims(k *refKey, past []any) {
 		known := !x.failed && x.latest.Before(c.expires.Add(7*24*time.Hour)) // after that a code is forgotten
 		for event, happened := range map[string]bool{"claim.redeemed": c.used, "claim.reused": c.reused} {
 			if n := told[event]; n > 1 || n == 1 && !happened && c.unsure == 0 || n == 0 && happened && known {
-				x.Fatalf("at %s %s of %s is told %d times; it was redeemed: %t, and again: %t", stamp(x.now()), event, c.message, n, c.used, c.reused)
+				x.Fatalf("at %s %s of %s is told %d times; it was redeemed: %t, and again: %t", clock.Stamp(x.now()), event, c.message, n, c.used, c.reused)
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 )
 
@@ -153,7 +154,7 @@ func (x *modelMachine) followFirstUse(name string, k *refKey) {
 		return
 	}
 	if v.used == 0 && !x.failed {
-		x.Fatalf("at %s version %d of %s is to be promoted at %s, and nobody has used it", stamp(x.now()), v.number, name, stamp(kept.FirstUsedTime))
+		x.Fatalf("at %s version %d of %s is to be promoted at %s, and nobody has used it", clock.Stamp(x.now()), v.number, name, clock.Stamp(kept.FirstUsedTime))
 	}
 	v.promoteAt = kept.FirstUsedTime
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 	"pgregory.net/rapid"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // modelIncidents are the ids of incidents. They are few, so that several requests are about
@@ -151,7 +153,7 @@ func (x *modelMachine) dealWith(id string, i *refIncident, send func() *answer) 
 			after = x.ref
 		}
 	case a.status != http.StatusOK:
-		x.Fatalf("at %s the incident %s is answered %s", stamp(x.now()), id, a)
+		x.Fatalf("at %s the incident %s is answered %s", clock.Stamp(x.now()), id, a)
 	}
 	x.ref = after
 	x.tell(failed)
@@ -229,7 +231,7 @@ func (x *modelMachine) closeIncident(id string) {
 	i.left = x.ref.failed(i)
 	i.closed = a.status == http.StatusOK
 	if early := x.now().Before(i.ends) && x.ref.accepts(x.now(), i); early == i.closed && !x.ref.stretched { // else somebody has extended an overlap
-		x.Fatalf("at %s the incident %s, whose last overlap ends at %s, is closed: %t; it is answered %v, and has the checklist %v", stamp(x.now()), id, stamp(i.ends), i.closed, a, x.m.read("incidents/" + id)["checklist"])
+		x.Fatalf("at %s the incident %s, whose last overlap ends at %s, is closed: %t; it is answered %v, and has the checklist %v", clock.Stamp(x.now()), id, clock.Stamp(i.ends), i.closed, a, x.m.read("incidents/" + id)["checklist"])
 	}
 }
 
@@ -267,7 +269,7 @@ func (x *modelMachine) checkIncidents() {
 		}
 		got := fmt.Sprint(shown[fieldMode], state, shown["done"], shown["versions"], shown["failed"])
 		if want := fmt.Sprint(i.mode, i.state(), i.done, i.versions, x.ref.failed(i)); got != want {
-			x.Fatalf("at %s the incident %s is %s, the model says %s", stamp(x.now()), id, got, want)
+			x.Fatalf("at %s the incident %s is %s, the model says %s", clock.Stamp(x.now()), id, got, want)
 		}
 		x.checkHolders(id, i)
 	}
@@ -320,7 +322,7 @@ func (x *modelMachine) checkHolders(id string, i *refIncident) {
 	}
 	for n, got := range []int{stored.Counts.Clients, stored.Counts.Made, stored.Counts.Told, stored.Counts.Adopted} {
 		if got < least[n] || got > most[n] {
-			x.Fatalf("at %s the incident %s counts %+v, the model says at least %v and at most %v", stamp(x.now()), id, stored.Counts, least, most)
+			x.Fatalf("at %s the incident %s counts %+v, the model says at least %v and at most %v", clock.Stamp(x.now()), id, stored.Counts, least, most)
 		}
 	}
 }

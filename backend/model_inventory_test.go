@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
@@ -17,7 +18,7 @@ func (x *modelMachine) checkRefusals() {
 		row := aMap(x, one)
 		name, code := text(x, row[fieldName]), text(x, row["code"])
 		if x.ref.keys[name] == nil || named[name] || code == string(record.CodeValid) || number(x, row["count"]) < 1 {
-			x.Fatalf("at %s the client of %s is said to be refused: %v", stamp(x.now()), name, row)
+			x.Fatalf("at %s the client of %s is said to be refused: %v", clock.Stamp(x.now()), name, row)
 		}
 		named[name] = true
 	}
@@ -48,7 +49,7 @@ func (x *modelMachine) checkInventory(named []string) {
 		}
 		if shown := fmt.Sprint(row["accepted_versions"]); shown != fmt.Sprint(accepted) || current > 0 && number(x, row["current_version"]) != current {
 			x.Fatalf("at %s the inventory says of %s that %s are accepted and %v is the current one, the model says %v and %d",
-				stamp(x.now()), name, shown, row["current_version"], accepted, current)
+				clock.Stamp(x.now()), name, shown, row["current_version"], accepted, current)
 		}
 	}
 	slices.Sort(got)
@@ -62,7 +63,7 @@ func (x *modelMachine) checkInventory(named []string) {
 			continue // it is deleted
 		}
 		if v := k.version(number(x, line[fieldVersion])); v != nil && slices.Contains([]string{"active", "pending", "retiring"}, v.at(k.now(x.now()))) {
-			x.Fatalf("at %s the evidence says that version %d has ended, and it is %s: %v", stamp(x.now()), v.number, v.at(k.now(x.now())), line)
+			x.Fatalf("at %s the evidence says that version %d has ended, and it is %s: %v", clock.Stamp(x.now()), v.number, v.at(k.now(x.now())), line)
 		}
 	}
 }

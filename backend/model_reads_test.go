@@ -14,6 +14,8 @@ import (
 
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // settingsFit returns the first difference between the settings of the mount and ref, "" if
@@ -49,7 +51,7 @@ func (x *modelMachine) checkUse(name string, k *refKey) {
 			hidden = modelSources
 		}
 		if !x.forgetful && (got > v.used || got < v.used-hidden) {
-			x.Fatalf("at %s version %d of %s is said to have been used %d times, the model says %d", stamp(x.now()), v.number, name, got, v.used)
+			x.Fatalf("at %s version %d of %s is said to have been used %d times, the model says %d", clock.Stamp(x.now()), v.number, name, got, v.used)
 		}
 		again := 0
 		if one, there := all[strconv.Itoa(v.number)]; there {
@@ -73,7 +75,7 @@ func (x *modelMachine) checkIdentity(name string, k *refKey) {
 		v = one // both were activated at the same time, and either may count as the last one
 	}
 	if want, _, _ := x.ref.verdict(x.now(), refAsk{token: v.token, ip: ip}); v.token != "" && got["code"] != want || number(x, got[fieldVersion]) != v.number {
-		x.Fatalf("at %s %s is identified as %v, the model says version %d, %s", stamp(x.now()), name, got, v.number, want)
+		x.Fatalf("at %s %s is identified as %v, the model says version %d, %s", clock.Stamp(x.now()), name, got, v.number, want)
 	}
 	told := aMap(x, got[fieldRefusals])
 	delete(told, "NOT_FOUND") // those are counted in memory alone
@@ -88,7 +90,7 @@ func (x *modelMachine) checkIdentity(name string, k *refKey) {
 			n = number(x, aMap(x, one)["count"])
 		}
 		if n != want && !x.forgetful {
-			x.Fatalf("at %s %s is said to have been refused %d times with %s, the model says %d", stamp(x.now()), name, n, code, want)
+			x.Fatalf("at %s %s is said to have been refused %d times with %s, the model says %d", clock.Stamp(x.now()), name, n, code, want)
 		}
 		k.refusals[code] = n // what was lost stays so
 	}
@@ -103,7 +105,7 @@ func (x *modelMachine) checkPast(name string, k *refKey) {
 		transition := aMap(x, one)
 		at := moment(x, transition["time"])
 		if at.Before(last) {
-			x.Fatalf("transition %d of %s is of %s, before one that is older", i+1, name, stamp(at))
+			x.Fatalf("transition %d of %s is of %s, before one that is older", i+1, name, clock.Stamp(at))
 		}
 		last = at
 		if transition["actor"] == "" {
@@ -126,7 +128,7 @@ func (x *modelMachine) checkPast(name string, k *refKey) {
 	}
 	rolls := k.rolls(k.now(x.now()))
 	if a := x.m.request(logical.ReadOperation, "rollovers/"+name, nil); rolls && a.status != http.StatusOK || a.status >= 500 {
-		x.Fatalf("at %s the rollover of %s is answered %s", stamp(x.now()), name, a)
+		x.Fatalf("at %s the rollover of %s is answered %s", clock.Stamp(x.now()), name, a)
 	}
 }
 
@@ -178,7 +180,7 @@ func (x *modelMachine) checkLists() {
 		x.Fatalf("there are the webhooks %v, and listed are %v", hooks, got)
 	}
 	if got := x.m.list("rollovers/", nil); !subset(rolling, got) || !subset(got, named) {
-		x.Fatalf("at %s rolling over are %v, and listed are %v", stamp(x.now()), rolling, got)
+		x.Fatalf("at %s rolling over are %v, and listed are %v", clock.Stamp(x.now()), rolling, got)
 	}
 	if got := x.m.read("info")["schema"]; got != 1.0 {
 		x.Fatalf("the schema is %v", got)

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 	"pgregory.net/rapid"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
@@ -49,7 +50,7 @@ func (x *modelMachine) attempt(what string, send func() *answer, predict func(re
 			after = before
 		}
 	case a.status != want:
-		x.Fatalf("at %s %s: got %s, the model says %d", stamp(x.now()), what, a, want)
+		x.Fatalf("at %s %s: got %s, the model says %d", clock.Stamp(x.now()), what, a, want)
 	case a.status >= 400:
 		after = before
 		if diff := x.untidied(stored.diff(x.m.snapshot())); diff != "" && !failed {

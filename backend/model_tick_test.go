@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 	"pgregory.net/rapid"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // advance moves the clock, often to an instant at which something changes, or to just
@@ -146,7 +148,7 @@ func (x *modelMachine) follow(may, done bool, running map[string]bool) {
 		x.drained(next, stored)
 		x.rotations(name, next, stored, r, running[k.role], done)
 		if diff := x.differs(next, stored); diff != "" {
-			x.Fatalf("at %s, after a tick, %s: %s", stamp(x.now()), name, diff)
+			x.Fatalf("at %s, after a tick, %s: %s", clock.Stamp(x.now()), name, diff)
 		}
 		x.ref.keys[name] = next
 	}
@@ -155,7 +157,7 @@ func (x *modelMachine) follow(may, done bool, running map[string]bool) {
 		// After a failure of storage, the model may have taken this rotation for a
 		// scheduled one.
 		if done && !x.failed && running[k.role] && x.ref.role(k.role).unattended() && !k.leased && !k.closed(x.now(), x.ref.role(k.role)) && !k.dormant && k.planned() == nil && k.job != x.rounds[k.role] && !x.sleeps(name, k.role) {
-			x.Fatalf("at %s the rotation of role %s has finished and left %s out", stamp(x.now()), k.role, name)
+			x.Fatalf("at %s the rotation of role %s has finished and left %s out", clock.Stamp(x.now()), k.role, name)
 		}
 	}
 	if done && x.calm > 4*time.Hour {
@@ -192,7 +194,7 @@ func (x *modelMachine) putOff(name string, k *refKey, stored object, r refRole) 
 		if at := moment(x, shown["promote_time"]); at.Equal(wholeSeconds(later)) && !at.Equal(wholeSeconds(v.promoteAt)) && v.handover && !r.claimable {
 			v.promoteAt = later
 		} else if !at.Equal(wholeSeconds(v.promoteAt)) {
-			x.Fatalf("at %s version %d of %s is to be promoted at %s, the model says %s", stamp(x.now()), v.number, name, stamp(at), stamp(v.promoteAt))
+			x.Fatalf("at %s version %d of %s is to be promoted at %s, the model says %s", clock.Stamp(x.now()), v.number, name, clock.Stamp(at), clock.Stamp(v.promoteAt))
 		}
 	}
 }
@@ -258,7 +260,7 @@ func (x *modelMachine) rotations(name string, k *refKey, stored object, r refRol
 		}
 	}
 	x.Fatalf("at %s %s was rotated from version %d to %d, its role being rotated: %t, it being due: %t; %s",
-		stamp(x.now()), name, k.latest(), latest, job, due, why)
+		clock.Stamp(x.now()), name, k.latest(), latest, job, due, why)
 }
 
 // rotated applies an automatic rotation to the model: one by the schedule, or with job one
@@ -313,7 +315,7 @@ func (x *modelMachine) nothingOverdue() {
 			continue
 		}
 		if next := moment(x, shown[fieldNextRotation]); x.now().Sub(next) > 2*time.Minute {
-			x.Fatalf("at %s, after a tick, the rotation of %s planned for %s has not happened", stamp(x.now()), name, stamp(next))
+			x.Fatalf("at %s, after a tick, the rotation of %s planned for %s has not happened", clock.Stamp(x.now()), name, clock.Stamp(next))
 		}
 	}
 }

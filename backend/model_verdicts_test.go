@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/hashicorp/vault/sdk/logical"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // checkVerdicts verifies the latest tokens in one batch, and one of them alone.
@@ -80,7 +82,7 @@ func (x *modelMachine) checkVerdict(got object, ask refAsk) {
 		x.ref.imports, want = true, "NOT_FOUND"
 	}
 	if got["code"] != want || got["valid"] != (want == "VALID") {
-		x.Fatalf("at %s verify answers %v, the model says %s: %+v", stamp(x.now()), got, want, v)
+		x.Fatalf("at %s verify answers %v, the model says %s: %+v", clock.Stamp(x.now()), got, want, v)
 	}
 	if v == nil {
 		if want == "NOT_FOUND" && len(got) != 2 {

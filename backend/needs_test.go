@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/vault/sdk/logical"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // why returns what identify answers about a refusal of acme: its code, whether the client still
@@ -100,7 +102,7 @@ func TestAClientThatChangedByItselfNeedsNoHelp(t *testing.T) {
 		v2 := m.rotate("acme", nil)
 		m.clock.Advance(5 * time.Second)
 		if reported {
-			refused, accepted := stamp(m.clock.Now()), stamp(m.clock.Now().Add(time.Second))
+			refused, accepted := clock.Stamp(m.clock.Now()), clock.Stamp(m.clock.Now().Add(time.Second))
 			m.clock.Advance(10 * time.Second)
 			m.write("usage", m.reports()(
 				object{fieldKeyID: m.keyID("acme"), fieldVersion: 1, fieldSource: "eu", "refused": 1, "code": "RETIRED", "last_used": refused},
@@ -269,7 +271,7 @@ func TestWhatAPersonHasDoneIsShown(t *testing.T) {
 			v1 := m.key("acme", nil)
 			m.rotate("acme", nil)
 			m.clock.Advance(time.Minute)
-			at := stamp(m.clock.Now())
+			at := clock.Stamp(m.clock.Now())
 			m.write(tc.path, join2(tc.data, object{"reason": "unpaid invoice"}))
 			m.clock.Advance(2 * time.Hour)
 			code := text(t, m.write("verify", join2(object{fieldAPIKey: v1, fieldSource: "eu"}, tc.ask))["code"])

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/vault/sdk/logical"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // TestARotationNeverActivatesAnOfferedVersion checks that a new version is made, whoever rotates the key.
@@ -125,7 +127,7 @@ func TestALostAnswerToAClaimCanBeAskedForAgain(t *testing.T) {
 	m.selfRole(nil)
 	m.key("acme", nil)
 	second := m.rotate("acme", nil)
-	ends := stamp(m.clock.Now().Add(time.Hour))
+	ends := clock.Stamp(m.clock.Now().Add(time.Hour))
 	link := "https://filter.example.net/?url=https%3A%2F%2Fkeys.example.com%2F%23" + text(t, m.write("handover/acme", nil)["code"]) + "&data=1"
 	claims := func(id string) *answer {
 		return m.request(logical.UpdateOperation, claimPattern, object{"code": link, fieldRequestID: id})

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
@@ -89,7 +90,7 @@ func (b *Backend) handOver(ctx context.Context, c *call) (*logical.Response, err
 		next := k.Clone()
 		next.HandoverID = id
 		cause.Now = k.Now(now)
-		next.Record(cause, keyring.EventClaimCreated, 0, fmt.Sprintf("hand-over %s, until %s", id, stamp(expires)))
+		next.Record(cause, keyring.EventClaimCreated, 0, fmt.Sprintf("hand-over %s, until %s", id, clock.Stamp(expires)))
 		return next, nil
 	})
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/incident"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
@@ -190,7 +191,7 @@ func (c *call) affectedRole(ctx context.Context, i *incident.Incident) (*affecte
 	for id, other := range open {
 		if other.Role == name && other.UID != i.UID && other.Mode != incident.Decide && c.text(fieldMode) != string(incident.Decide) {
 			c.warn(fmt.Sprintf("incident %q has dealt with the keys of this role at %s. This one also ends the keys that it has made: "+
-				"clients that have just got theirs need another one", id, stamp(other.Started)))
+				"clients that have just got theirs need another one", id, clock.Stamp(other.Started)))
 		}
 	}
 	return &affected{text: fmt.Sprintf("the role %q", name)}, nil
@@ -244,7 +245,7 @@ func (c *call) warnOfReplaced(k *keyring.Key, active keyring.Version) {
 	for _, v := range k.Versions {
 		if v.State == keyring.StateCompromised && v.EndedTime.Equal(active.ActivatedTime) || v.EndsCompromised && v.SupersededBy == active.Number {
 			c.warn(fmt.Sprintf("version %d of %s was made by %s at %s because version %d had leaked. This ends it, too: if its client has just got it, "+
-				"it needs another one", active.Number, k.Label(), active.CreatedBy, stamp(active.ActivatedTime), v.Number))
+				"it needs another one", active.Number, k.Label(), active.CreatedBy, clock.Stamp(active.ActivatedTime), v.Number))
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/jobs"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
@@ -83,7 +84,7 @@ func (c *call) move(ctx context.Context, k *keyring.Key, from, to *role.Role, no
 	}
 	if told := from.LongestRefresh(now); told > to.LongestRefresh(now) && told > to.OverlapPeriod {
 		c.warn(fmt.Sprintf("clients may not read the key again until %s, and role %q has an overlap_period of %s: before then, rotate it only with a longer one",
-			stamp(now.Add(told)), to.Name, to.OverlapPeriod))
+			clock.Stamp(now.Add(told)), to.Name, to.OverlapPeriod))
 	}
 	active, ok := k.Active()
 	if !ok {
@@ -96,7 +97,7 @@ func (c *call) move(ctx context.Context, k *keyring.Key, from, to *role.Role, no
 		c.warn(fmt.Sprintf("the current API key stays stored and readable until it is replaced, although role %q is not retrievable", to.Name))
 	}
 	if !active.ExpireTime.IsZero() && !to.Schedule().Automatic() {
-		c.warn(fmt.Sprintf("version %d still ends at %s, and role %q has no automatic rotation: rotate the key before then", active.Number, stamp(active.ExpireTime), to.Name))
+		c.warn(fmt.Sprintf("version %d still ends at %s, and role %q has no automatic rotation: rotate the key before then", active.Number, clock.Stamp(active.ExpireTime), to.Name))
 	}
 	if !to.NeedsClaims() {
 		return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/webhook"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
@@ -247,7 +248,7 @@ func (b *Backend) readRole(ctx context.Context, c *call) (*logical.Response, err
 		data[name] = f.read(r)
 	}
 	if change, known := r.Changes[fieldEnabled]; known && r.Disabled {
-		data[fieldDisabledBy], data["disabled_time"], data["disabled_reason"] = change.Actor, stamp(change.Time), change.Reason
+		data[fieldDisabledBy], data["disabled_time"], data["disabled_reason"] = change.Actor, clock.Stamp(change.Time), change.Reason
 	}
 	return &logical.Response{Data: data}, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
 )
@@ -76,7 +77,7 @@ func (b *Backend) rotateKey(ctx context.Context, c *call) (*logical.Response, er
 		}
 		if v.PromoteAt.Before(v.CreatedTime.Add(delay)) {
 			c.warn(fmt.Sprintf("version %d becomes active at %s, before its activation_delay is over, because the active version reaches its version_ttl",
-				result.Version, stamp(v.PromoteAt)))
+				result.Version, clock.Stamp(v.PromoteAt)))
 		}
 	}
 	if result.Key.SentByAnother(cause, overrides.RequestID) {

@@ -145,7 +145,7 @@ func (h *holder) refusal(ctx context.Context, c *call, now time.Time) error {
 	if r, err := c.keeper.RoleOf(ctx, k); err != nil || !r.SelfRotation {
 		return errNotHeld
 	}
-	return badInput("api_key is not a key that can be replaced here: it ended at %s", stamp(ended.Time))
+	return badInput("api_key is not a key that can be replaced here: it ended at %s", clock.Stamp(ended.Time))
 }
 
 // holderOf finds the key that the caller has. That is no use, and no refusal of a client, but a

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/refusals"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/verifiers"
@@ -150,7 +151,7 @@ func (b *Backend) readUsage(ctx context.Context, c *call) (*logical.Response, er
 		versions[strconv.Itoa(number)] = data
 	}
 	return &logical.Response{Data: map[string]any{
-		fieldKeyID: k.ID, "versions": versions, fieldKnownSince: stamp(c.tracker.KnownSince(k.ID)),
+		fieldKeyID: k.ID, "versions": versions, fieldKnownSince: clock.Stamp(c.tracker.KnownSince(k.ID)),
 	}}, nil
 }
 
@@ -159,7 +160,7 @@ func clientsOf(clients []usage.Client) []any {
 	shown := []any{}
 	for _, one := range clients {
 		shown = append(shown, map[string]any{
-			"network": one.Network.String(), "first_used_time": stamp(one.First), "last_used_time": stamp(one.Last),
+			"network": one.Network.String(), "first_used_time": clock.Stamp(one.First), "last_used_time": clock.Stamp(one.Last),
 		})
 	}
 	return shown
@@ -170,7 +171,7 @@ func series(counts map[string]uint64, slot time.Duration) map[string]any {
 	shown := map[string]any{}
 	for number, count := range counts {
 		if n, err := strconv.ParseInt(number, 10, 64); err == nil {
-			shown[time.Unix(n*int64(slot/time.Second), 0).UTC().Format(time.RFC3339)] = count
+			shown[clock.Stamp(time.Unix(n*int64(slot/time.Second), 0))] = count
 		}
 	}
 	return shown

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/webhook"
 )
 
@@ -263,7 +264,7 @@ func (b *Backend) readWebhook(ctx context.Context, c *call) (*logical.Response, 
 	log := []any{}
 	for _, a := range status.Log {
 		log = append(log, map[string]any{
-			"event_id": a.EventID, "type": a.EventType, "time": stamp(a.Time), "attempt": a.Number,
+			"event_id": a.EventID, "type": a.EventType, "time": clock.Stamp(a.Time), "attempt": a.Number,
 			"status": a.Status, "result": a.Summary(), "milliseconds": a.Duration.Milliseconds(),
 		})
 	}

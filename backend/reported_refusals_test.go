@@ -27,7 +27,7 @@ func (m *mount) reports() func(entries ...any) object {
 	sequence := 0
 	return func(entries ...any) object {
 		sequence++
-		return object{"verifier": "edge", "boot": "1", "sequence": sequence, "reported_through": stamp(m.clock.Now()), "entries": entries}
+		return object{"verifier": "edge", "boot": "1", "sequence": sequence, "reported_through": clock.Stamp(m.clock.Now()), "entries": entries}
 	}
 }
 

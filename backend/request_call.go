@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/redact"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
@@ -223,9 +224,6 @@ func (c *call) listed(names []string, err error) (*logical.Response, error) {
 	return logical.ListResponse(names), nil
 }
 
-// stamp returns a time as answers show it: RFC 3339 in UTC, in whole seconds, rounded down.
-func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
-
 // putIfSet adds a text or a number to data unless it is zero.
 func putIfSet[T string | int](data map[string]any, field string, value T) {
 	if value != *new(T) {
@@ -236,7 +234,7 @@ func putIfSet[T string | int](data map[string]any, field string, value T) {
 // putTime adds a time to data unless it is zero.
 func putTime(data map[string]any, field string, t time.Time) {
 	if !t.IsZero() {
-		data[field] = stamp(t)
+		data[field] = clock.Stamp(t)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 	"pgregory.net/rapid"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
@@ -89,7 +90,7 @@ func (c *customers) change(t *rapid.T) {
 		{"incident", object{fieldTokens: some, fieldMode: "rotate", fieldOverlapPeriod: "2h"}}, {"incident", object{fieldKeys: name, fieldMode: "end"}},
 		{"keys/", object{fieldEnabled: number == 1}}, {"keys/", object{fieldScopes: []string{"read", "read,write", "write"}[number-1]}},
 		{"keys/", object{fieldBoundCIDRs: []string{"", "192.0.2.0/24", "10.0.0.0/8"}[number-1]}},
-		{"keys/", object{fieldExpireTime: stamp(c.clock.Now().Add(time.Duration(number) * time.Hour))}},
+		{"keys/", object{fieldExpireTime: clock.Stamp(c.clock.Now().Add(time.Duration(number) * time.Hour))}},
 		{"exchange", nil}, {"use", nil}, {"wait", nil}, {"wait", nil},
 	}).Draw(t, "change")
 	c.clock.Advance(time.Second)

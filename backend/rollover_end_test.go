@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/vault/sdk/logical"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // TestWhatTheEndOfARolloverIsCalled lets the source us do something in an overlap of ten hours, and after it. It
@@ -70,7 +72,7 @@ func TestTheLastUseIsAnAcceptedOne(t *testing.T) {
 	v1 := m.key("acme", nil)
 	m.clock.Advance(time.Minute)
 	m.use(v1, "eu")
-	want := fmt.Sprintf(`"last_used_time":%q`, stamp(m.clock.Now()))
+	want := fmt.Sprintf(`"last_used_time":%q`, clock.Stamp(m.clock.Now()))
 	m.flush()
 	m.write("keys/acme", object{"enabled": false})
 	for range 3 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
@@ -488,7 +489,7 @@ func TestACrashHidesNoSourceOfAnOldVersion(t *testing.T) {
 		},
 		"report": func(m *mount, _ string) {
 			report := object{
-				"verifier": "edge", "boot": "b", "sequence": 1, "reported_through": stamp(m.clock.Now()),
+				"verifier": "edge", "boot": "b", "sequence": 1, "reported_through": clock.Stamp(m.clock.Now()),
 				"entries": []any{object{fieldKeyID: m.read("keys/acme")[fieldKeyID], fieldVersion: 1, fieldSource: "us", "count": 3}},
 			}
 			m.write("usage", report)

@@ -48,7 +48,7 @@ func (b *Backend) leased(m *lifecycle.Result, ttl time.Duration) *logical.Respon
 	resp := b.Secret(leasedKeyType).Response(map[string]any{
 		fieldAPIKey: m.Token, fieldKeyID: m.Key.ID, fieldVersion: m.Version,
 		fieldScopes:     append([]string{}, m.Key.GrantedScopes(m.Role.Limits())...),
-		fieldExpireTime: stamp(v.ExpireTime),
+		fieldExpireTime: clock.Stamp(v.ExpireTime),
 	}, map[string]any{fieldKeyID: m.Key.ID, fieldVersion: m.Version})
 	resp.Secret.TTL = ttl
 	resp.Secret.MaxTTL = max(ttl, m.Key.Lease.MaxExpireTime.Sub(m.Key.Recorded).Truncate(time.Second))

@@ -181,7 +181,7 @@ func history(w *cutWorld) {
 	w.remove("keys/gone-brought")
 	w.write("revoke/gone-leaked", object{fieldVersion: 1, fieldCompromised: true, fieldRotate: true})
 	w.remove("keys/gone-leaked")
-	w.write("usage", object{"verifier": "edge-1", "boot": "b1", "sequence": 1, "reported_through": stamp(w.clock.Now()), "entries": []any{
+	w.write("usage", object{"verifier": "edge-1", "boot": "b1", "sequence": 1, "reported_through": clock.Stamp(w.clock.Now()), "entries": []any{
 		object{fieldKeyID: w.keyID("plain"), fieldVersion: 1, fieldSource: "us", "count": 12, "refused": 1}}})
 	w.write("roles/auto/rotate", object{"reason": "drill"})
 	w.pass(minutes(2))
@@ -269,7 +269,7 @@ func (w *cutWorld) putClaim(claim object) {
 	w.t.Helper()
 	digest := sha256.Sum256([]byte(keptCode))
 	id, end := hex.EncodeToString(digest[:]), w.clock.Now().Add(time.Hour)
-	entry := object{"schema": 1, "digest": id, "expires": stamp(end)}
+	entry := object{"schema": 1, "digest": id, "expires": clock.Stamp(end)}
 	maps.Copy(entry, claim)
 	if claim["sealed"] != nil {
 		w.put(fmt.Sprintf("claimend/%d/20458.%s", (end.Unix()+59)/60, id[:32]), nil)

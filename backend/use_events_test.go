@@ -75,7 +75,7 @@ func TestAReportIsAnsweredWhenItsSourcesAreStored(t *testing.T) {
 			sequence := 0
 			report := func(entries ...any) object {
 				sequence++
-				return object{"verifier": "edge", "boot": "b", "sequence": sequence, "reported_through": stamp(m.clock.Now()), "entries": entries}
+				return object{"verifier": "edge", "boot": "b", "sequence": sequence, "reported_through": clock.Stamp(m.clock.Now()), "entries": entries}
 			}
 			first := report(object{fieldKeyID: m.read("keys/acme")[fieldKeyID], fieldVersion: 1, fieldSource: "us", "count": 3})
 			faulty.Inject(storetest.Fault{At: 1, WritesOnly: true, Applied: c.applied, Rest: !c.applied})
@@ -238,7 +238,7 @@ func TestFirstUsesThatCannotBeToldHoldNothingUp(t *testing.T) {
 			m.wantCodes("VALID", keys[i])
 		}
 		m.write("usage", object{
-			"verifier": "edge", "boot": "1", "sequence": 1, "reported_through": stamp(m.clock.Now()),
+			"verifier": "edge", "boot": "1", "sequence": 1, "reported_through": clock.Stamp(m.clock.Now()),
 			"entries": []any{object{fieldKeyID: m.keyID("k0"), fieldVersion: 1, fieldSource: "eu", "count": 5}},
 		})
 		faulty.Inject(storetest.Fault{At: 1, Rest: true, Only: func(op storetest.Op) bool {

@@ -98,3 +98,6 @@ func (m *Manual) deliver() {
 	}
 	m.waiting = rest
 }
+
+// Stamp returns t as answers and messages show it: in RFC 3339, in UTC and in whole seconds.
+func Stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

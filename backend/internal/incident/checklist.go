@@ -131,7 +131,7 @@ func (i *Incident) judge(item Item, now time.Time, verifiers []Verifier) (passed
 		passed, evidence = i.clients(i.Counts.Told, one, many, func(h Holder) bool { return !h.Told })
 		if n := i.Counts.Secondary; n > 0 {
 			evidence += fmt.Sprintf("; the overlap of the secondary imported keys of %s has begun, and ends at %s: their clients need the new key, too",
-				phrase.Plural(n, "key"), stamp(i.SecondaryEnds))
+				phrase.Plural(n, "key"), clock.Stamp(i.SecondaryEnds))
 		}
 		return passed, evidence
 	case ItemAdopted:
@@ -180,7 +180,7 @@ func (i *Incident) accepts(now time.Time) bool {
 
 // stillAccepted returns a sentence about the end of the last overlap.
 func (i *Incident) stillAccepted() string {
-	return fmt.Sprintf("the old versions are accepted until %s at the latest", stamp(i.Work.Ends))
+	return fmt.Sprintf("the old versions are accepted until %s at the latest", clock.Stamp(i.Work.Ends))
 }
 
 // edge judges whether every verifier refuses the old keys. One that has not asked Vault for its
@@ -199,7 +199,7 @@ func (i *Incident) edge(now time.Time, verifiers []Verifier) (bool, string) {
 	var behind []string
 	for _, v := range verifiers {
 		if until := v.until(ended); !v.Followed && now.Before(until) {
-			behind = append(behind, fmt.Sprintf("%s until %s", v.Name, stamp(until)))
+			behind = append(behind, fmt.Sprintf("%s until %s", v.Name, clock.Stamp(until)))
 		}
 	}
 	if len(behind) > 0 && !i.edgeHasPassed() {
@@ -269,7 +269,7 @@ func (i *Incident) toldBy() string {
 		case h.ToldTime.IsZero():
 			told = append(told, h.Name+" at an unknown time")
 		default:
-			told = append(told, fmt.Sprintf("%s by %s at %s", h.Name, cmp.Or(h.ToldBy, "an unknown person"), stamp(h.ToldTime)))
+			told = append(told, fmt.Sprintf("%s by %s at %s", h.Name, cmp.Or(h.ToldBy, "an unknown person"), clock.Stamp(h.ToldTime)))
 		}
 	}
 	if len(told) == 0 {
@@ -285,14 +285,14 @@ func (i *Incident) quiet(now time.Time) (bool, string) {
 	}
 	tried, unless := "no request has used an old key since it ended", "if that stays so"
 	if i.Work.Ends.Before(i.Started) { // what was before the incident is not known
-		tried = "no request has used an old key since " + stamp(i.Finished)
+		tried = "no request has used an old key since " + clock.Stamp(i.Finished)
 	}
 	switch {
 	case i.accepts(now):
 		tried, unless = "the old versions are still accepted", "if no request uses one after its end"
 	case i.Tried.Count > 0:
 		unless = "if no request uses one again"
-		tried = fmt.Sprintf("the old key of %s was tried last at %s", i.Tried.Key, stamp(i.Tried.Time))
+		tried = fmt.Sprintf("the old key of %s was tried last at %s", i.Tried.Key, clock.Stamp(i.Tried.Time))
 		if i.Tried.Source != "" {
 			tried += " from " + i.Tried.Source
 		}
@@ -301,7 +301,7 @@ func (i *Incident) quiet(now time.Time) (bool, string) {
 		}
 	}
 	if until := i.quietFrom().Add(i.QuietPeriod); now.Before(until) {
-		return false, fmt.Sprintf("%s; passes at %s %s", tried, stamp(until), unless)
+		return false, fmt.Sprintf("%s; passes at %s %s", tried, clock.Stamp(until), unless)
 	}
 	return true, tried
 }
@@ -310,5 +310,3 @@ func (i *Incident) quiet(now time.Time) (bool, string) {
 func (i *Incident) quietFrom() time.Time {
 	return clock.Later(clock.Later(i.Finished, i.Work.Ends), i.Tried.Time)
 }
-
-func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

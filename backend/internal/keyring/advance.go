@@ -66,7 +66,7 @@ func (k *Key) retireDrained(c Cause, v *Version, drained Drained) (changed bool)
 	}
 	v.Reason = reason
 	if !wasOpen {
-		k.Record(c, EventOverlapExtended, v.Number, fmt.Sprintf("%s; accepted until %s at the latest", reason, formatTime(v.AcceptedUntil)))
+		k.Record(c, EventOverlapExtended, v.Number, fmt.Sprintf("%s; accepted until %s at the latest", reason, clock.Stamp(v.AcceptedUntil)))
 	}
 	return true
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // The holder of a key can exchange it for the version that takes its place. If there is none, a
@@ -42,12 +44,12 @@ func (k *Key) InExchangeFor(number int, now time.Time) (int, error) {
 	case waits && pending.Offered():
 		return pending.Number, nil
 	case waits:
-		return 0, refuse(ErrPendingExists, "a newer API key will take the place of this one at %s: ask again then", formatTime(pending.PromoteAt))
+		return 0, refuse(ErrPendingExists, "a newer API key will take the place of this one at %s: ask again then", clock.Stamp(pending.PromoteAt))
 	}
 	for i := range k.Versions {
 		if old := &k.Versions[i]; !old.Secondary && old.StateAt(now) == StateRetiring && now.Before(old.OverlapEnds) {
 			return 0, refuse(ErrWindowFull, "this API key is new: the one before it is accepted until %s, and this one can be replaced after that",
-				formatTime(old.OverlapEnds))
+				clock.Stamp(old.OverlapEnds))
 		}
 	}
 	return 0, nil

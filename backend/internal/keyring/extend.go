@@ -45,14 +45,14 @@ func (k *Key) Extend(c Cause, p Policy, version int, by time.Duration) (*Key, er
 		most := limit.Sub(c.Now).Truncate(time.Second)
 		if most <= 0 {
 			return nil, refuse(ErrOverlapTooLong, "version %d of %s cannot be accepted past %s (%s): roll back to it, or let its clients take the active version",
-				number, k.Label(), formatTime(limit), why)
+				number, k.Label(), clock.Stamp(limit), why)
 		}
 		return nil, refuse(ErrOverlapTooLong, "overlap_period must be at most %s: version %d of %s can be accepted until %s (%s)",
-			most, number, k.Label(), formatTime(limit), why)
+			most, number, k.Label(), clock.Stamp(limit), why)
 	}
 	if state == StateRetiring && !end.After(v.OverlapEnds) {
 		return nil, refuse(ErrNotLater, "the overlap of version %d of %s ends at %s; extend moves it later, never earlier",
-			number, k.Label(), formatTime(v.OverlapEnds))
+			number, k.Label(), clock.Stamp(v.OverlapEnds))
 	}
 	if !end.After(c.Now) {
 		return nil, refuse(ErrNotLater, "overlap_period must be above 0s to extend version %d of %s", number, k.Label())
@@ -75,7 +75,7 @@ func (k *Key) Extend(c Cause, p Policy, version int, by time.Duration) (*Key, er
 	if v.AcceptedUntil.Before(end) {
 		v.AcceptedUntil = end
 	}
-	n.Record(c, EventOverlapExtended, number, fmt.Sprintf("accepted until %s", formatTime(v.AcceptedUntil)))
+	n.Record(c, EventOverlapExtended, number, fmt.Sprintf("accepted until %s", clock.Stamp(v.AcceptedUntil)))
 	return n, nil
 }
 
@@ -121,7 +121,7 @@ func (k *Key) ExtendForSlowWrite(prev *Key, now time.Time) bool {
 		}
 		v.AcceptedUntil, v.OverlapEnds = until, ends
 		k.Record(Cause{Now: now, Actor: ActorPeriodic}, EventOverlapExtended, v.Number,
-			fmt.Sprintf("it took %s to store; accepted until %s", late, formatTime(until)))
+			fmt.Sprintf("it took %s to store; accepted until %s", late, clock.Stamp(until)))
 		moved = true
 	}
 	if !moved {

@@ -26,7 +26,7 @@ func (k *Key) ClosedBy(now time.Time, p Policy) *Gate {
 	case p.Disabled:
 		return &Gate{ErrDisabled, fmt.Sprintf("is disabled by its role %q", k.Role), "enabled=true at roles/" + k.Role}
 	case k.ExpiredAt(now):
-		return &Gate{ErrExpired, fmt.Sprintf("has reached its expire_time (%s)", formatTime(k.ExpireTime)), "a later expire_time"}
+		return &Gate{ErrExpired, fmt.Sprintf("has reached its expire_time (%s)", clock.Stamp(k.ExpireTime)), "a later expire_time"}
 	}
 	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // RollbackOptions are the options of one rollback.
@@ -97,7 +99,7 @@ func (k *Key) rollbackTarget(now time.Time, o RollbackOptions, active int) (int,
 	case state == StatePending:
 		return 0, refuse(ErrWrongState, "version %d of %s is pending: promote it instead", number, k.Label())
 	case v.ExpiredAt(now):
-		return 0, refuse(ErrNotRestorable, "version %d of %s reached its version_ttl at %s and cannot become active", number, k.Label(), formatTime(v.ExpireTime))
+		return 0, refuse(ErrNotRestorable, "version %d of %s reached its version_ttl at %s and cannot become active", number, k.Label(), clock.Stamp(v.ExpireTime))
 	case state == StateRetired && !v.RestorableAt(now):
 		return 0, refuse(ErrNotRestorable, "version %d of %s is retired and outside its rollback window", number, k.Label())
 	}

@@ -271,7 +271,7 @@ func (k *Key) supersede(c Cause, p Policy, v *Version, by int, o RotateOptions) 
 		return
 	}
 	v.State = StateRetiring
-	k.Record(c, EventVersionRetiring, v.Number, fmt.Sprintf("superseded by version %d, accepted until %s", by, formatTime(v.AcceptedUntil)))
+	k.Record(c, EventVersionRetiring, v.Number, fmt.Sprintf("superseded by version %d, accepted until %s", by, clock.Stamp(v.AcceptedUntil)))
 }
 
 // endOlder retires all retiring versions, and a pending one other than by, so that only version
@@ -304,7 +304,7 @@ func (k *Key) makeRoom(c Cause, p Policy, force bool, remedy, otherwise string) 
 		}
 		if !force {
 			return refuse(ErrWindowFull, "version %d of %s is still accepted until %s and max_accepted_versions is %d: %s",
-				oldest.Number, k.Label(), formatTime(oldest.AcceptedUntil), p.MaxAccepted, remedy)
+				oldest.Number, k.Label(), clock.Stamp(oldest.AcceptedUntil), p.MaxAccepted, remedy)
 		}
 		k.retireEarly(c, oldest, "retired early to make room")
 	}
@@ -328,5 +328,3 @@ func (k *Key) checkOverlap(p Policy, overlap time.Duration) error {
 	}
 	return nil
 }
-
-func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -84,7 +84,7 @@ func (k *Key) CatchUp(c Cause, p Policy, export *Key, giveBack bool) (*Key, Caug
 		return k, m.CaughtUp
 	}
 	if !m.giveBack {
-		applied = "restricted as on " + formatTime(export.Recorded)
+		applied = "restricted as on " + clock.Stamp(export.Recorded)
 	}
 	m.k.Record(m.c, EventKeyUpdated, 0, applied)
 	m.k.prune(m.c.Now, p.MaxVersions)
@@ -210,7 +210,7 @@ func (m *merge) adopts(v, w *Version) bool {
 	case w.State == StateRetired, m.k.Leased() && !w.EndsCompromised && w.State != StateRetiring:
 		return false
 	case w.EndsCompromised && !v.EndsCompromised && (!v.State.Ended() || m.giveBack), w.State == StateRetiring && earlier && !v.State.Ended():
-		m.take("version %d ends at %s", v.Number, formatTime(exportedEnd))
+		m.take("version %d ends at %s", v.Number, clock.Stamp(exportedEnd))
 	case w.EndsCompromised && !v.EndsCompromised:
 		w.end(StateCompromised, v.EndedTime, w.Reason)
 		m.take("version %d is %s", v.Number, w.State)

@@ -2,7 +2,11 @@
 
 package keyring
 
-import "time"
+import (
+	"time"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
+)
 
 // A transition says who wants it, and when, in a Cause, and gets what the role allows in a
 // Policy. It starts with beginTransition, and ends with prune if versions may have ended in it.
@@ -89,9 +93,9 @@ func (k *Key) recordExpiry(c Cause) bool {
 	}
 	k.ExpiryTold = last
 	if k.ExpiredAt(c.Now) {
-		k.Record(c, EventKeyExpired, 0, "expire_time was "+formatTime(k.ExpireTime))
+		k.Record(c, EventKeyExpired, 0, "expire_time was "+clock.Stamp(k.ExpireTime))
 	} else {
-		k.Record(c, EventKeyExpiring, 0, "expire_time is "+formatTime(k.ExpireTime))
+		k.Record(c, EventKeyExpiring, 0, "expire_time is "+clock.Stamp(k.ExpireTime))
 	}
 	return true
 }

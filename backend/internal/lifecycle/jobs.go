@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 )
@@ -30,7 +31,7 @@ func (kp *Keeper) RotateForJob(ctx context.Context, id, job string, cause keyrin
 		if !wait.IsZero() {
 			return nil, &keyring.RuleError{Rule: keyring.ErrOverlapTooLong, Text: fmt.Sprintf("clients of %s may sleep until %s, "+
 				"as the role told them before it was changed, and its overlap_period would be over before: rotate then, or give overlap_period",
-				k.Label(), wait.UTC().Format(time.RFC3339))}
+				k.Label(), clock.Stamp(wait))}
 		}
 		next, result, err := kp.nextVersion(ctx, k, r, r.Policy(), o, cause)
 		if err != nil {

@@ -320,7 +320,7 @@ func (j *judge) describe() {
 		say("in the last %s version %d had %s and version %d had %d", recently, j.r.From, inWords(j.oldRecent), j.r.To, j.newRecent)
 	}
 	if j.r.KnownSince.After(j.r.Promoted) {
-		say("use is known in full only since %s", j.r.KnownSince.UTC().Format(time.RFC3339))
+		say("use is known in full only since %s", clock.Stamp(j.r.KnownSince))
 	}
 	if n := len(j.r.Sources); n > 0 {
 		say("%d of %d sources have moved", n-len(j.behind), n)
@@ -336,7 +336,7 @@ func (j *judge) describe() {
 		say("version %d has never been used", j.r.To)
 	}
 	if !j.lastRefused.IsZero() {
-		say("version %d was refused after its end, last at %s", j.r.From, j.lastRefused.UTC().Format(time.RFC3339))
+		say("version %d was refused after its end, last at %s", j.r.From, clock.Stamp(j.lastRefused))
 	} else if j.report.refused {
 		say("version %d was refused after its end", j.r.From)
 	}

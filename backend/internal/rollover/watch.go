@@ -64,7 +64,7 @@ func (w *Watch) Amend(ctx context.Context, prev, next *keyring.Key, r *role.Role
 	c := keyring.Cause{Now: next.Now(now), Actor: keyring.ActorPeriodic}
 	if at := upcoming(next, r, c.Now); clock.Reached(at, c.Now) {
 		next.Announced = at.Add(r.Notify())
-		next.Record(c, keyring.EventRotationUpcoming, 0, "planned for "+next.Announced.UTC().Format(time.RFC3339))
+		next.Record(c, keyring.EventRotationUpcoming, 0, "planned for "+clock.Stamp(next.Announced))
 	}
 	if next.Leased() {
 		return
@@ -280,7 +280,7 @@ func laggardNames(laggards []Laggard) string {
 			name = "instance " + l.Instance
 		}
 		if !l.LastUsed.IsZero() {
-			name += " (" + l.LastUsed.UTC().Format(time.RFC3339) + ")"
+			name += " (" + clock.Stamp(l.LastUsed) + ")"
 		}
 		names = append(names, name)
 	}

@@ -91,7 +91,7 @@ func (t *Tracker) drained(k *keyring.Key, number int, quiet time.Duration, from,
 	}
 	if next := quietSince.Add(needed); next.After(knownUntil) {
 		return keyring.DrainVerdict{Next: next, Why: fmt.Sprintf("known to be unused only since %s, and it must be for %s (%s)",
-			quietSince.UTC().Format(time.RFC3339), needed, rule)}, seen{}
+			clock.Stamp(quietSince), needed, rule)}, seen{}
 	}
 	again := knownUntil.Add(recheckAfter(&old, quiet, knownUntil))
 	left, moved := t.laggards(known.versions, k, &old)
@@ -101,7 +101,7 @@ func (t *Tracker) drained(k *keyring.Key, number int, quiet time.Duration, from,
 	if left := instancesOn(k, number); unknownBefore && len(left) > 0 {
 		return keyring.DrainVerdict{Next: again, Why: "earlier use is not known, and said to be on it: " + strings.Join(left, ", ")}, seen{}
 	}
-	return keyring.DrainVerdict{Drained: true, Why: fmt.Sprintf("unused since %s, no source left on it", quietSince.UTC().Format(time.RFC3339))},
+	return keyring.DrainVerdict{Drained: true, Why: fmt.Sprintf("unused since %s, no source left on it", clock.Stamp(quietSince))},
 		seen{moved: moved, all: used != nil && !known.since.After(old.CreatedTime)}
 }
 

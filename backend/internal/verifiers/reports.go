@@ -361,7 +361,7 @@ func (s Run) compare(other Run) int {
 
 // behind returns a text for people that says up to when a start has reported.
 func (r *Reports) behind(at Run, b *run, now time.Time) string {
-	who := "a verifier that is not remembered any more, last heard from at " + b.Heard.UTC().Format(time.RFC3339) + ","
+	who := "a verifier that is not remembered any more, last heard from at " + clock.Stamp(b.Heard) + ","
 	if b != r.forgotten {
 		starts := make([]Run, 0, len(r.starts))
 		for other, b := range r.starts {
@@ -377,5 +377,5 @@ func (r *Reports) behind(at Run, b *run, now time.Time) string {
 	case b.Through.After(now):
 		return who + " has not reported since the clock went back"
 	}
-	return who + " has reported only up to " + b.Through.UTC().Format(time.RFC3339)
+	return who + " has reported only up to " + clock.Stamp(b.Through)
 }

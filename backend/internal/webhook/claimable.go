@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // EventClaimed is the type of the events that carry claim codes.
@@ -59,7 +61,7 @@ func (q *queue) claimable(e *Event) (can bool, trouble string) {
 	case q.pending >= q.keptEnabled:
 		return true, fmt.Sprintf("too many events wait for webhook %q", q.name)
 	case q.pending > 0 && !q.hook.FailingSince.IsZero() && q.clock.Now().Sub(q.hook.FailingSince) >= failingLong:
-		return true, fmt.Sprintf("webhook %q has been failing since %s", q.name, q.hook.FailingSince.UTC().Format(time.RFC3339))
+		return true, fmt.Sprintf("webhook %q has been failing since %s", q.name, clock.Stamp(q.hook.FailingSince))
 	}
 	return true, ""
 }

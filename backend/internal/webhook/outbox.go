@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/claim"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/worker"
 )
@@ -77,7 +78,7 @@ func webhookEvent(k *keyring.Key, e keyring.Event) Event {
 	}
 	for field, t := range map[string]time.Time{"overlap_ends": v.OverlapEnds, "accepted_until": v.AcceptedUntil} {
 		if !t.IsZero() {
-			data[field] = t.UTC().Format(time.RFC3339)
+			data[field] = clock.Stamp(t)
 		}
 	}
 	// A leased key is in the answer to the client that asked for it, and nobody else is to have it.
