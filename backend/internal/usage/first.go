@@ -66,9 +66,8 @@ type firstUses struct {
 	flushSoon      func()
 	keepUnrecorded bool
 
-	// pausedUntil is until when storage is not asked because it has failed, by the clock's
-	// Elapsed; 0 if it has not.
-	pausedUntil atomic.Int64
+	// pause spares storage after it has failed.
+	pause pause
 	// lastRecovery is when Recover last began, by the clock's Elapsed, plus 1; 0 if it never
 	// did. recovering makes all requests that need the journal entries wait for one Recover.
 	lastRecovery atomic.Int64
@@ -120,21 +119,12 @@ func (u *firstUses) SaveFirstUses(ctx context.Context, uses ...*FirstUse) error 
 	if len(fresh) == 0 {
 		return nil
 	}
-	// After a failure only one call in each pauseTime asks storage.
-	now, until := u.clock.Elapsed(), u.pausedUntil.Load()
-	if until != 0 {
-		next := int64(now + pauseTime)
-		if int64(now) < until || !u.pausedUntil.CompareAndSwap(until, next) {
-			return errPaused
-		}
-		until = next
+	turn, ok := u.pause.begin(u.clock.Elapsed())
+	if !ok {
+		return errPaused
 	}
 	err := u.save(ctx, fresh)
-	if err == nil {
-		u.pausedUntil.Store(0)
-		return nil
-	}
-	if u.pausedUntil.Swap(int64(u.clock.Elapsed()+pauseTime)) == until { // else another call has failed since, and has logged it
+	if firstFailure := u.pause.end(turn, err, u.clock.Elapsed()); firstFailure {
 		u.logger.Warn("the first use of a key from a source could not be stored; it is counted in memory, and storing it is tried again",
 			"key_id", fresh[0].KeyID, "error", err, "tried_again_after", pauseTime)
 	}
