@@ -86,8 +86,8 @@ func resultAnswer(m *lifecycle.Result) map[string]any {
 		data[fieldState] = v.State.String()
 	}
 	putIfSet(data, fieldAPIKey, m.Token)
-	if former := m.Key.Predecessor(m.Version); former != nil && former.State == keyring.StateRetiring {
-		putTime(data, fieldOverlapEnds, former.OverlapEnds)
+	if previous := m.Key.Predecessor(m.Version); previous != nil && previous.State == keyring.StateRetiring {
+		putTime(data, fieldOverlapEnds, previous.OverlapEnds)
 	}
 	return data
 }

@@ -65,9 +65,9 @@ func (m *reference) tell(k *refKey) {
 		}
 		one.handed = !one.passed && v.handover && m.hook.deliver == "claim"
 		var begun time.Time
-		for _, former := range k.versions {
-			if former.by == number && former.state == "retiring" && !former.superseded.Before(begun) {
-				begun, one.life = former.superseded, min(wholeDay, former.until.Sub(former.superseded))
+		for _, previous := range k.versions {
+			if previous.by == number && previous.state == "retiring" && !previous.superseded.Before(begun) {
+				begun, one.life = previous.superseded, min(wholeDay, previous.until.Sub(previous.superseded))
 			}
 		}
 		m.claims = append(m.claims, one)

@@ -175,7 +175,7 @@ func (k *refKey) rotate(t time.Time, r refRole, o rotation) (*refVersion, bool) 
 func (k *refKey) rollback(t time.Time, r refRole, number int, revokeNewer, force bool) bool {
 	now := k.now(t)
 	k.settle(now)
-	former := k.in("active")
+	previous := k.in("active")
 	if k.closed(now, r) {
 		return false
 	}
@@ -184,7 +184,7 @@ func (k *refKey) rollback(t time.Time, r refRole, number int, revokeNewer, force
 		target = k.version(number)
 	} else {
 		for _, v := range slices.Backward(k.versions) {
-			if former != nil && v.number >= former.number || v.state == "pending" || v.offered() || v.awaits() || v.leaks {
+			if previous != nil && v.number >= previous.number || v.state == "pending" || v.offered() || v.awaits() || v.leaks {
 				continue
 			}
 			if target == nil {
@@ -205,12 +205,12 @@ func (k *refKey) rollback(t time.Time, r refRole, number int, revokeNewer, force
 	}
 	if revokeNewer {
 		for _, v := range k.versions {
-			if (v == former || v.number > target.number) && !v.final() {
+			if (v == previous || v.number > target.number) && !v.final() {
 				k.end(v, "revoked", now)
 			}
 		}
 	}
-	leaves := former != nil && (revokeNewer || r.overlap == 0)
+	leaves := previous != nil && (revokeNewer || r.overlap == 0)
 	if (target.state == "retired" || !target.counts()) && !leaves && !k.makeRoom(now, r, force) {
 		return false
 	}

@@ -98,12 +98,12 @@ func (b *Backend) rotateKey(ctx context.Context, c *call) (*logical.Response, er
 // warnShortOverlap adds a warning if the overlap that has now begun ends before all clients
 // look for a new version.
 func (c *call) warnShortOverlap(m *lifecycle.Result) {
-	former := m.Key.Predecessor(m.Version)
-	if former == nil {
+	previous := m.Key.Predecessor(m.Version)
+	if previous == nil {
 		return
 	}
-	left := former.AcceptedUntil.Sub(former.SupersededTime)
-	if told := m.Role.LongestRefresh(former.SupersededTime); left < told {
-		c.warn(soonRefused(fmt.Sprintf("version %d is", former.Number), left.Round(time.Second), told))
+	left := previous.AcceptedUntil.Sub(previous.SupersededTime)
+	if told := m.Role.LongestRefresh(previous.SupersededTime); left < told {
+		c.warn(soonRefused(fmt.Sprintf("version %d is", previous.Number), left.Round(time.Second), told))
 	}
 }

@@ -40,8 +40,8 @@ func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
 	if err := k.refuseDisabledOrExpired(c.Now, p, "%s %s: set %s before a rollback"); err != nil {
 		return nil, err
 	}
-	former, hasFormer := n.Active()
-	target, err := n.rollbackTarget(c.Now, o, former.Number)
+	previous, hasFormer := n.Active()
+	target, err := n.rollbackTarget(c.Now, o, previous.Number)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
 		n.Record(c, EventVersionRetired, pending.Number, "rolled back before its promotion")
 	}
 	if o.RevokeNewer {
-		n.revokeNewer(c, target, former.Number)
+		n.revokeNewer(c, target, previous.Number)
 	}
 	// Where the former active version leaves the window, the target takes its
 	// place, and nothing has to make room.
@@ -65,7 +65,7 @@ func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
 	}
 	from := "no active version"
 	if hasFormer {
-		from = fmt.Sprintf("version %d", former.Number)
+		from = fmt.Sprintf("version %d", previous.Number)
 	}
 	n.Record(c, EventKeyRolledBack, target, "from "+from)
 	n.makeActive(c, p, target, RotateOptions{Overlap: o.Overlap})

@@ -267,8 +267,8 @@ func (m *merge) endRevived() {
 		}
 		leaked, revoked := false, made && dormant
 		for _, number := range v.ExchangedFor {
-			former, _ := k.Version(number)
-			if was := m.twin(&former); !slices.Contains(m.twin(v).ExchangedFor, was.Number) {
+			previous, _ := k.Version(number)
+			if was := m.twin(&previous); !slices.Contains(m.twin(v).ExchangedFor, was.Number) {
 				leaked, revoked = leaked || was.HasLeaked(), revoked || made && was.State == StateRevoked
 			}
 		}

@@ -65,7 +65,7 @@ func (kp *Keeper) Revoke(ctx context.Context, id string, o keyring.RevokeOptions
 // returns "" and 0 if none did.
 func (kp *Keeper) newActive(before, after *keyring.Key, minted string) (string, int, error) {
 	active, ok := after.Active()
-	if former, had := before.Active(); !ok || had && former.Number == active.Number {
+	if previous, had := before.Active(); !ok || had && previous.Number == active.Number {
 		return "", 0, nil
 	}
 	if active.Number > before.Latest() {
