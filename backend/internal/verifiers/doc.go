@@ -12,6 +12,6 @@
 // only once every start that may have accepted it has reported ([Reports.Known]), and because
 // an incident waits for each start that may still accept a leaked key.
 //
-// Both keep [Max] starts. If there are more, one of the caller with the most is forgotten, so
+// Both keep [Max] runs. If there are more, one of the caller with the most is forgotten, so
 // that nobody pushes out the verifiers of others.
 package verifiers

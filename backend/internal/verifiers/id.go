@@ -51,17 +51,17 @@ type Run struct {
 	Boot string
 }
 
-// Labels returns a text for people for each of some starts: its name. If others have the same
+// Labels returns a text for people for each of some runs: its name. If others have the same
 // name, a short hash follows that tells callers apart, such as "eu~1f0a93c2". If these are
-// starts with the same caller, the hash tells the starts apart.
-func Labels(starts []Run) map[Run]string {
+// runs with the same caller, the hash tells the runs apart.
+func Labels(runs []Run) map[Run]string {
 	names, ids := map[string]int{}, map[ID]int{}
-	for _, s := range starts {
+	for _, s := range runs {
 		names[s.Name]++
 		ids[s.ID]++
 	}
-	labels := make(map[Run]string, len(starts))
-	for _, s := range starts {
+	labels := make(map[Run]string, len(runs))
+	for _, s := range runs {
 		switch {
 		case names[s.Name] == 1:
 			labels[s] = s.Name

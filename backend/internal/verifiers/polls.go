@@ -112,7 +112,7 @@ func (ps *Polls) makeRoom() {
 	}
 }
 
-// All returns the starts that have asked in the last day.
+// All returns the runs that have asked in the last day.
 func (ps *Polls) All() map[Run]Poll {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

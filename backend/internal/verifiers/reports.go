@@ -40,15 +40,15 @@ type Reports struct {
 	// saving is held while the reports are stored.
 	saving chan struct{}
 
-	mu     sync.Mutex
-	starts map[Run]*run
+	mu   sync.Mutex
+	runs map[Run]*run
 	// latest has the start of each verifier that was heard from last.
 	latest map[ID]string
 	// callers has the callers of all verifiers, by name.
 	callers map[string]*caller
 	// unnamed is the last caller that asked without a name, or nil if none has.
 	unnamed *unnamed
-	// forgotten stands for the starts that had to make room, or that storage gave back
+	// forgotten stands for the runs that had to make room, or that storage gave back
 	// damaged. It is nil if there are none.
 	forgotten *run
 	// lost is the time before which use may be missing for good: it was in the memory of a
@@ -109,7 +109,7 @@ func (r *Reports) Heard(at Run, maxStale time.Duration, now time.Time) (start Ru
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	start, fresh = r.find(at, now)
-	b := r.starts[start]
+	b := r.runs[start]
 	r.seen(start, b, now)
 	if seconds := int64(maxStale / time.Second); seconds != b.MaxStale {
 		b.MaxStale, r.dirty = seconds, true
@@ -124,7 +124,7 @@ func (r *Reports) Heard(at Run, maxStale time.Duration, now time.Time) (start Ru
 func (r *Reports) SignOff(at Run) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if b := r.starts[at]; b != nil && !b.stopped {
+	if b := r.runs[at]; b != nil && !b.stopped {
 		b.stopped, r.dirty = true, true
 	}
 }
@@ -133,7 +133,7 @@ func (r *Reports) SignOff(at Run) {
 func (r *Reports) Replace(former Run, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if b := r.starts[former]; b != nil && !b.stopped {
+	if b := r.runs[former]; b != nil && !b.stopped {
 		b.stopped, r.dirty = true, true
 		r.lose(now)
 	}
@@ -186,19 +186,19 @@ func (r *Reports) seen(at Run, b *run, now time.Time) {
 // find returns the start to which a request belongs, and adds it if it is new. A verifier may
 // leave out its boot when it polls, but not when it reports.
 func (r *Reports) find(at Run, now time.Time) (start Run, fresh bool) {
-	if r.starts[at] != nil {
+	if r.runs[at] != nil {
 		return at, false
 	}
 	last := r.latest[at.ID]
 	former := Run{at.ID, last}
-	known := r.starts[former] != nil && !r.starts[former].stopped
+	known := r.runs[former] != nil && !r.runs[former].stopped
 	switch {
 	case known && at.Boot == "":
 		return former, false
 	case known && last == "":
-		r.starts[at] = r.starts[former]
-		r.starts[at].ID = at.Boot
-		delete(r.starts, former)
+		r.runs[at] = r.runs[former]
+		r.runs[at].ID = at.Boot
+		delete(r.runs, former)
 		return at, false
 	}
 	r.makeRoom(now)
@@ -215,7 +215,7 @@ func (r *Reports) add(at Run, b *run) {
 	b.caller = r.callers[at.Caller]
 	b.caller.starts++
 	b.caller.heard = clock.Later(b.caller.heard, b.heardUntil())
-	r.starts[at], r.latest[at.ID] = b, at.Boot
+	r.runs[at], r.latest[at.ID] = b, at.Boot
 }
 
 // public returns what is known of a start.
@@ -225,14 +225,14 @@ func (r *Reports) public(at Run, b *run) Verifier {
 	}
 }
 
-// Verifiers returns the starts that may accept keys from their memory, and those that were heard
+// Verifiers returns the runs that may accept keys from their memory, and those that were heard
 // from in the last day and have neither signed off nor started again since. They are in the order
 // of their names.
 func (r *Reports) Verifiers(now time.Time) []Verifier {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	all := make([]Verifier, 0, len(r.starts))
-	for at, b := range r.starts {
+	all := make([]Verifier, 0, len(r.runs))
+	for at, b := range r.runs {
 		if !b.stopped && !r.isPast(at, b, now) {
 			all = append(all, r.public(at, b))
 		}
@@ -251,9 +251,9 @@ func (r *Reports) isPast(at Run, b *run, now time.Time) bool {
 	return !v.AcceptsUntil().After(now) && (r.latest[at.ID] != at.Boot || now.Sub(v.HeardUntil) >= silentLife)
 }
 
-// Others returns what stands for the starts that are not remembered any more, and for the last
+// Others returns what stands for the runs that are not remembered any more, and for the last
 // caller that asked without the name of a verifier. Each is there only as long as it may accept
-// keys from its memory. Callers have no name, and forgotten starts neither a name nor a caller.
+// keys from its memory. Callers have no name, and forgotten runs neither a name nor a caller.
 func (r *Reports) Others(now time.Time) []Verifier {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -275,7 +275,7 @@ func (r *Reports) Accept(at Run, sequence uint64, through, now time.Time, count 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	at, _ = r.find(at, now)
-	b := r.starts[at]
+	b := r.runs[at]
 	r.dirty = true
 	r.seen(at, b, now)
 	if fresh = b.count(sequence); fresh {
@@ -332,7 +332,7 @@ func (r *Reports) Known(since, now time.Time) (through, from time.Time, why stri
 			}
 		}
 	}
-	for at, b := range r.starts {
+	for at, b := range r.runs {
 		look(at, b)
 	}
 	if r.forgotten != nil {
@@ -363,13 +363,13 @@ func (s Run) compare(other Run) int {
 func (r *Reports) behind(at Run, b *run, now time.Time) string {
 	who := "a verifier that is not remembered any more, last heard from at " + clock.Stamp(b.Heard) + ","
 	if b != r.forgotten {
-		starts := make([]Run, 0, len(r.starts))
-		for other, b := range r.starts {
+		runs := make([]Run, 0, len(r.runs))
+		for other, b := range r.runs {
 			if !b.stopped && !r.isPast(other, b, now) {
-				starts = append(starts, other)
+				runs = append(runs, other)
 			}
 		}
-		who = "verifier " + Labels(starts)[at]
+		who = "verifier " + Labels(runs)[at]
 	}
 	switch {
 	case b.Through.IsZero():

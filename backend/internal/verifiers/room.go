@@ -8,7 +8,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
-// Max is how many starts of verifiers are remembered.
+// Max is how many runs of verifiers are remembered.
 const Max = 1000
 
 // leastHeard returns the start to forget if there are too many. It is one of the caller
@@ -36,32 +36,32 @@ func leastHeard[V any](all map[Run]V, compare func(a, b V) int) Run {
 	return least
 }
 
-// makeRoom forgets the starts that are of no interest any more, and another one if there are
+// makeRoom forgets the runs that are of no interest any more, and another one if there are
 // still too many for one more. One that has signed off stays for a while, because a request that
 // it had sent before may still come.
 func (r *Reports) makeRoom(now time.Time) {
-	for at, b := range r.starts {
+	for at, b := range r.runs {
 		if b.stopped && now.Sub(b.Heard) >= cacheLife || !b.stopped && r.isPast(at, b, now) {
 			r.drop(at, now)
 		}
 	}
-	if len(r.starts) >= Max {
+	if len(r.runs) >= Max {
 		r.dropOldest(now)
 	}
 }
 
 // dropOldest forgets a start of the caller that has the most: the one that was silent longest.
 func (r *Reports) dropOldest(now time.Time) {
-	r.drop(leastHeard(r.starts, func(a, b *run) int { return a.Heard.Compare(b.Heard) }), now)
+	r.drop(leastHeard(r.runs, func(a, b *run) int { return a.Heard.Compare(b.Heard) }), now)
 }
 
 // drop forgets a start.
 func (r *Reports) drop(at Run, now time.Time) {
-	b := r.starts[at]
+	b := r.runs[at]
 	if !b.stopped {
 		r.forget(r.public(at, b), now)
 	}
-	delete(r.starts, at)
+	delete(r.runs, at)
 	if r.latest[at.ID] == at.Boot {
 		delete(r.latest, at.ID)
 	}
@@ -71,7 +71,7 @@ func (r *Reports) drop(at Run, now time.Time) {
 	r.dirty = true
 }
 
-// forget adds v to what stands for all forgotten starts. If v accepts nothing any more, only the
+// forget adds v to what stands for all forgotten runs. If v accepts nothing any more, only the
 // use that it has not reported is lost.
 func (r *Reports) forget(v Verifier, now time.Time) {
 	f := r.forgotten

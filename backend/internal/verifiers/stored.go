@@ -25,7 +25,7 @@ const (
 // storedReports is the stored form of Reports.
 type storedReports struct {
 	Schema int `json:"schema"`
-	// Verifiers has what is known of each verifier. What stands for the forgotten starts has
+	// Verifiers has what is known of each verifier. What stands for the forgotten runs has
 	// the empty ID, which no verifier has.
 	Verifiers map[ID]*storedVerifier `json:"verifiers"`
 	Unnamed   *unnamed               `json:"unnamed,omitempty"`
@@ -34,11 +34,11 @@ type storedReports struct {
 	Extra jsonkeep.Extra `json:"+,omitempty"`
 }
 
-// storedVerifier is the stored form of one verifier with its starts. Its own fields are for
-// releases that do not tell starts apart, except if there is a single start: that one leaves out
+// storedVerifier is the stored form of one verifier with its runs. Its own fields are for
+// releases that do not tell runs apart, except if there is a single run: that one leaves out
 // what is here.
 type storedVerifier struct {
-	// Boots are the starts, the last one last.
+	// Boots are the runs, the last one last.
 	Boots    []*run    `json:"boots,omitempty"`
 	LastSeen time.Time `json:"last_seen"`
 	Through  time.Time `json:"reported_through,omitzero"`
@@ -64,7 +64,7 @@ func CheckReports(data []byte) error {
 // say their max_stale. So for longestStale no version is known to be unused. Reports that were
 // counted may count twice.
 func NewReports(data []byte, now time.Time) *Reports {
-	r := &Reports{saving: make(chan struct{}, 1), starts: map[Run]*run{}, latest: map[ID]string{}, callers: map[string]*caller{}}
+	r := &Reports{saving: make(chan struct{}, 1), runs: map[Run]*run{}, latest: map[ID]string{}, callers: map[string]*caller{}}
 	if data == nil {
 		return r
 	}
@@ -80,7 +80,7 @@ func NewReports(data []byte, now time.Time) *Reports {
 			r.lost = clock.Later(r.lost, v.Since)
 		default:
 			r.lost = clock.Later(r.lost, v.Since)
-			for _, b := range v.starts() {
+			for _, b := range v.runs() {
 				r.exact = r.exact || !b.HeardUntil.IsZero()
 				b.restore(now)
 				r.add(Run{id, b.ID}, b)
@@ -98,9 +98,9 @@ func NewReports(data []byte, now time.Time) *Reports {
 	return r
 }
 
-// starts returns the starts of v, the last one last. They have what v says for all of them. The
+// runs returns the runs of v, the last one last. They have what v says for all of them. The
 // last one also has what v says of the time: earlier releases kept that only for the verifier.
-func (v *storedVerifier) starts() []*run {
+func (v *storedVerifier) runs() []*run {
 	if len(v.Boots) == 0 {
 		v.Boots = []*run{{}}
 	}
@@ -159,13 +159,13 @@ func (r *Reports) Save(ctx context.Context, put func(ctx context.Context, data [
 func (r *Reports) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.starts) > 0 {
+	if len(r.runs) > 0 {
 		r.dirty, r.exact, r.closing = true, true, true
 	}
 }
 
 // Encode returns what has to be stored, or nil if nothing has changed since the last call.
-// If that would exceed maxStored, it leaves out details, and then forgets starts.
+// If that would exceed maxStored, it leaves out details, and then forgets runs.
 func (r *Reports) Encode() ([]byte, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -179,7 +179,7 @@ func (r *Reports) Encode() ([]byte, error) {
 		}
 		if len(data) <= maxStored {
 			r.dirty, r.encoded = false, r.closing && !brief
-			for _, b := range r.starts {
+			for _, b := range r.runs {
 				b.stored = b.Heard
 			}
 			if r.unnamed != nil {
@@ -187,8 +187,8 @@ func (r *Reports) Encode() ([]byte, error) {
 			}
 			return data, nil
 		}
-		for range 1 + len(r.starts)/20 {
-			if brief && len(r.starts) > 0 {
+		for range 1 + len(r.runs)/20 {
+			if brief && len(r.runs) > 0 {
 				r.dropOldest(r.heard())
 			}
 		}
@@ -203,11 +203,11 @@ func (r *Reports) heard() (last time.Time) {
 	return last
 }
 
-// stored returns the stored form of all starts that have not signed off, by their verifiers, and
+// stored returns the stored form of all runs that have not signed off, by their verifiers, and
 // of the forgotten ones.
 func (r *Reports) stored(brief bool) map[ID]*storedVerifier {
 	all := map[ID]*storedVerifier{}
-	for at, b := range r.starts {
+	for at, b := range r.runs {
 		if b.stopped {
 			continue
 		}
@@ -232,7 +232,7 @@ func (r *Reports) stored(brief bool) map[ID]*storedVerifier {
 	return all
 }
 
-// sum sorts the starts of v, and sets what v says for all of them.
+// sum sorts the runs of v, and sets what v says for all of them.
 func (v *storedVerifier) sum() {
 	slices.SortFunc(v.Boots, func(a, b *run) int { return cmp.Or(a.Heard.Compare(b.Heard), strings.Compare(a.ID, b.ID)) })
 	v.Through = v.Boots[0].Through
@@ -252,7 +252,7 @@ func (v *storedVerifier) sum() {
 	}
 }
 
-// shorten leaves out details of b, for when all starts together exceed maxStored: parts of a
+// shorten leaves out details of b, for when all runs together exceed maxStored: parts of a
 // second, and the bits that restore can set.
 func (b *run) shorten() {
 	if whole := b.Heard.Truncate(time.Second); whole.Before(b.Heard) {
