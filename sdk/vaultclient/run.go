@@ -17,9 +17,9 @@ const (
 	// tokens end soon. Each is longer or shorter by up to half, at random.
 	firstPause   = 500 * time.Millisecond
 	longestPause = 20 * time.Second
-	// settled is how long a token must have lasted for the next login to follow without
+	// stableFor is how long a token must have lasted for the next login to follow without
 	// a pause. For tokens of less than four minutes, it is a quarter of their TTL.
-	settled = time.Minute
+	stableFor = time.Minute
 	// pollTokenFile is how often a token file is read. This costs little, and
 	// notifications of the operating system are not reliable: they do not come for a
 	// file on a network, behind a symbolic link of Kubernetes or in a bind mount.
@@ -73,9 +73,9 @@ func (c *Client) Run(ctx context.Context) error {
 			failing = false
 			began := time.Now()
 			c.hold(ctx, secret.Auth)
-			enough := settled
+			enough := stableFor
 			if ttl := time.Duration(secret.Auth.LeaseDuration) * time.Second; ttl > 0 {
-				enough = min(settled, ttl/4)
+				enough = min(stableFor, ttl/4)
 			}
 			if early := enough - time.Since(began); early > 0 {
 				sleep(ctx, min(early, pauses.NextBackOff()))

@@ -359,7 +359,7 @@ func (c *cacheFile) discard() {
 	switch {
 	case err == nil:
 		c.shut()
-		c.settle()
+		c.announceTakeover()
 	case c.written != nil:
 		c.leave()
 	default:
@@ -368,9 +368,9 @@ func (c *cacheFile) discard() {
 	signal(c.progress)
 }
 
-// settle tells Vault that this verifier replaces the one whose state the file had. The caller holds
+// announceTakeover tells Vault that this verifier replaces the one whose state the file had. The caller holds
 // c.mu.
-func (c *cacheFile) settle() {
+func (c *cacheFile) announceTakeover() {
 	if c.former != "" {
 		c.v.usage.replaceBoot(c.former, c.reported)
 		c.former, c.reported = "", false
@@ -399,7 +399,7 @@ func (c *cacheFile) rewrite() {
 		c.works()
 		if c.confirm(turn, feedPosition{f.epoch, f.seq}) {
 			c.mu.Lock()
-			c.settle()
+			c.announceTakeover()
 			c.mu.Unlock()
 		}
 	case was && length == 0:

@@ -46,7 +46,7 @@ func (c *cacheFile) load() {
 	c.boot, c.former, c.reported = cmp.Or(c.boot, saved.last.Boot), saved.last.Boot, saved.reported
 	if resumed && c.v.feed.Load().generation == 0 { // else Vault has answered meanwhile
 		c.open, c.written = true, &saved.last.feedPosition
-		c.settle()
+		c.announceTakeover()
 	}
 }
 

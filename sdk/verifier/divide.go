@@ -75,7 +75,7 @@ func judged(err error) bool {
 //
 // If the report may have been counted before, or if ask is set because it may have been
 // refused for another reason than its entries, an empty report with its number is sent
-// first. The answer to that one settles both questions: see settled.
+// first. The answer to that one settles both questions: see resolveDoubt.
 func (u *usage) divide(ask bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -139,11 +139,11 @@ func (u *usage) next() (r Report, ok bool) {
 	return u.unsent[0], true
 }
 
-// settled is called with the answer to the first report, before that is removed. If it
+// resolveDoubt is called with the answer to the first report, before that is removed. If it
 // was the empty report that goes before the parts of a divided one, duplicate means
 // that the engine had counted the whole before. The parts are then emptied, so that
 // nothing is counted twice.
-func (u *usage) settled(duplicate bool) {
+func (u *usage) resolveDoubt(duplicate bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if duplicate && u.doubted {

@@ -186,7 +186,7 @@ func (u *usage) send(ctx context.Context) bool {
 			continue
 		}
 		u.v.stats.reports.Add(1)
-		u.settled(answer.Duplicate)
+		u.resolveDoubt(answer.Duplicate)
 		u.taken(&r, answer.Errors)
 		if u.failing {
 			u.failing = false

@@ -12,9 +12,9 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// settled is for how long the networks of a key must have been known, and the same, before a
+	// stableFor is for how long the networks of a key must have been known, and the same, before a
 	// new one is unusual. One that is no longer used is known for usage_retention, which is less.
-	settled = 10 * day
+	stableFor = 10 * day
 	// A new network is judged once it was in use for lasting, because people test from elsewhere.
 	// After newFor it counts as one of the key's own.
 	lasting = 12 * time.Hour
@@ -68,7 +68,7 @@ func (d *Detector) Exchange(now time.Time, keyID string, version int, from recor
 // NeverUsedFrom reports whether the networks of a key have been known for long enough, and from is none
 // of them.
 func NeverUsedFrom(now time.Time, from record.Network, seen []Seen, unknown time.Time) bool {
-	known := now.Add(-settled)
+	known := now.Add(-stableFor)
 	old := slices.ContainsFunc(seen, func(s Seen) bool { return !s.First.After(known) })
 	return from != 0 && old && unknown.Before(known) && !slices.ContainsFunc(seen, func(s Seen) bool { return s.Network == from })
 }
@@ -80,7 +80,7 @@ func newcomer(now time.Time, seen []Seen, unknown time.Time) (fresh Seen, others
 	}
 	all := byNetwork(seen)
 	fresh = slices.MaxFunc(all, func(a, b Seen) int { return a.First.Compare(b.First) })
-	known := fresh.First.Add(-settled)
+	known := fresh.First.Add(-stableFor)
 	if now.Sub(fresh.First) > newFor || !fresh.stays(now) || !unknown.Before(known) {
 		return Seen{}, 0, false
 	}
@@ -108,14 +108,14 @@ func leftover(now time.Time, seen []Seen, unknown time.Time) (stray Seen, moved 
 	}
 	all := byNetwork(seen) // with the version that each used last
 	i := slices.IndexFunc(all, func(n Seen) bool { return n.Version != latest })
-	if i < 0 || !all[i].First.After(rotated) || !all[i].stays(now) || !unknown.Before(rotated.Add(-settled)) {
+	if i < 0 || !all[i].First.After(rotated) || !all[i].stays(now) || !unknown.Before(rotated.Add(-stableFor)) {
 		return Seen{}, 0, false
 	}
 	for j, o := range all {
 		if j != i && (o.Version != latest || o.left(&all[i])) {
 			return Seen{}, 0, false
 		}
-		found = found || !o.First.After(rotated.Add(-settled))
+		found = found || !o.First.After(rotated.Add(-stableFor))
 	}
 	return all[i], len(all) - 1, found
 }

@@ -137,7 +137,7 @@ func (l *Log) load(ctx context.Context, keyID string) (*waiting, error) {
 // makeRoom moves the waiting lines of a key to pages. The caller holds the lock of the key,
 // which is stored as k.
 func (l *Log) makeRoom(ctx context.Context, w *waiting, k *keyring.Key) error {
-	put, drop := w.settle(k)
+	put, drop := w.compare(k)
 	l.addUse(ctx, put)
 	c := newChange()
 	c.add(put, drop)
@@ -246,7 +246,7 @@ func (l *Log) dueLines() map[string]*waiting {
 
 // file moves the waiting lines of some keys to pages, and removes their entries.
 func (l *Log) file(ctx context.Context, all map[string]*waiting) error {
-	c, err := l.settle(ctx, all)
+	c, err := l.compare(ctx, all)
 	if err != nil {
 		return err
 	}
@@ -264,9 +264,9 @@ func (l *Log) file(ctx context.Context, all map[string]*waiting) error {
 	return group.Wait() //nolint:wrapcheck // they are those of the store
 }
 
-// settle compares the waiting lines of some keys with these keys as they are stored, and
+// compare compares the waiting lines of some keys with these keys as they are stored, and
 // returns what changes on the pages.
-func (l *Log) settle(ctx context.Context, all map[string]*waiting) (change, error) {
+func (l *Log) compare(ctx context.Context, all map[string]*waiting) (change, error) {
 	c := newChange()
 	var mu sync.Mutex
 	var group errgroup.Group
@@ -278,7 +278,7 @@ func (l *Log) settle(ctx context.Context, all map[string]*waiting) (change, erro
 			if err != nil && !errors.Is(err, store.ErrDamaged) {
 				return err
 			}
-			put, drop := w.settle(k)
+			put, drop := w.compare(k)
 			mu.Lock()
 			defer mu.Unlock()
 			c.add(put, drop)

@@ -76,7 +76,7 @@ type change struct {
 
 func newChange() change { return change{put: map[string]Line{}, drop: map[string]bool{}} }
 
-// add adds what settle returned for one key.
+// add adds what compare returned for one key.
 func (c *change) add(put []Line, drop []string) {
 	for _, l := range put {
 		c.put[l.Position()] = l

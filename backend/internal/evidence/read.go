@@ -47,7 +47,7 @@ func (l *Log) Read(ctx context.Context, q Query) (Found, error) {
 	now := l.store.Now()
 	kept := now.Add(-conf.EvidenceRetention)
 	found.Since = clock.NoLater(clock.Later(l.store.EvidenceSince(), kept), now)
-	c, err := l.settle(ctx, l.all())
+	c, err := l.compare(ctx, l.all())
 	if err != nil {
 		return found, err
 	}

@@ -13,7 +13,7 @@ import (
 
 // waiting has the lines of one key that are on no page yet, or on one in another form. There
 // may be several lines for a version, because a commit failed or because the version was
-// brought back: settle decides which is true. A waiting does not change once it is stored.
+// brought back: compare decides which is true. A waiting does not change once it is stored.
 type waiting struct {
 	Schema int    `json:"schema"`
 	Lines  []Line `json:"lines"`
@@ -36,9 +36,9 @@ func (w *waiting) UnmarshalJSON(data []byte) error {
 // with returns the lines that wait once next is committed in place of prev: those of w, which
 // may be nil, and fresh. It returns w itself if nothing changes.
 //
-// Once the key does not have a version any more, settle trusts its last line. So if next drops
+// Once the key does not have a version any more, compare trusts its last line. So if next drops
 // a version that has ended, the line that agrees with prev is put last. If next brings a
-// version back, its former line is added, so that settle removes that from the pages.
+// version back, its former line is added, so that compare removes that from the pages.
 func (w *waiting) with(prev, next *keyring.Key, fresh []Line) *waiting {
 	n := &waiting{Schema: schema}
 	if w != nil {
@@ -68,10 +68,10 @@ func (w *waiting) with(prev, next *keyring.Key, fresh []Line) *waiting {
 	return n
 }
 
-// settle compares the waiting lines with the key as it is stored, nil if it is gone. put has
+// compare compares the waiting lines with the key as it is stored, nil if it is gone. put has
 // the lines that are true, at most one for each version. drop has the positions at which these
 // versions must have no line.
-func (w *waiting) settle(k *keyring.Key) (put []Line, drop []string) {
+func (w *waiting) compare(k *keyring.Key) (put []Line, drop []string) {
 	byVersion := map[int][]*Line{}
 	for i := range w.Lines {
 		l := &w.Lines[i]

@@ -59,10 +59,10 @@ type Storage interface {
 // storage that reports refused writes to it. WriteAccess is safe for concurrent use.
 type WriteAccess struct {
 	logger hclog.Logger
-	// refused counts the writes that were refused because this node does not lead. settled
+	// refused counts the writes that were refused because this node does not lead. cleared
 	// is the value that it had before this process last stored that it is in charge. While
 	// the two differ, the process is in doubt.
-	refused, settled atomic.Uint64
+	refused, cleared atomic.Uint64
 	readOnly         atomic.Bool
 }
 
@@ -73,14 +73,14 @@ func NewWriteAccess(logger hclog.Logger) *WriteAccess { return &WriteAccess{logg
 // node may lead, and this one may never learn of it. So the process answers nothing until
 // it has written.
 func (d *WriteAccess) RecordRefusal() {
-	if d.refused.Add(1) == d.settled.Load()+1 {
+	if d.refused.Add(1) == d.cleared.Load()+1 {
 		d.logger.Warn("storage refused a write because this node does not lead; all requests are answered with 503 until a write succeeds")
 	}
 }
 
 // WritesRefused reports whether a write was refused, and none has succeeded since with which this
 // process takes charge. It touches no storage.
-func (d *WriteAccess) WritesRefused() bool { return d.refused.Load() != d.settled.Load() }
+func (d *WriteAccess) WritesRefused() bool { return d.refused.Load() != d.cleared.Load() }
 
 // SetReadOnly records whether Vault refuses each write of this process, because it was started
 // after Vault was unsealed.
@@ -229,7 +229,7 @@ func (f *Fence) judge(ctx context.Context) (over bool, err error) {
 	if err := f.storage.PutFenceEntry(ctx, mine); err != nil {
 		return false, err
 	}
-	f.settled.Store(refused)
+	f.cleared.Store(refused)
 	f.number, f.older = number, nil
 	for _, name := range names {
 		if name != mine {

@@ -78,7 +78,7 @@ func Recorded(k *keyring.Key, now time.Time) Judgement {
 		l := Judgement{Rollover: Rollover{From: v.Number, Promoted: v.SupersededTime, Deadline: v.AcceptedUntil}, Accepted: v.AcceptedAt(now)}
 		l.Report.Status = OnTrack
 		// Older plugins left the last health in a version whose rollover had completed.
-		if status := Status(v.Health); status == Failed || status != "" && (l.Accepted || v.JudgedAtPercent == unsettled) {
+		if status := Status(v.Health); status == Failed || status != "" && (l.Accepted || v.JudgedAtPercent == judgeAgain) {
 			l.Report.Status = status
 		}
 		if i == 0 || l.compare(&worst) < 0 {

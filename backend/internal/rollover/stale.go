@@ -22,7 +22,7 @@ func (w *Watch) RecordStaleUse(ctx context.Context, k *keyring.Key, number int, 
 		if !report.refused {
 			return false
 		}
-		report.Status, v.JudgedAtPercent = Failed, unsettled // also if the client has moved since
+		report.Status, v.JudgedAtPercent = Failed, judgeAgain // also if the client has moved since
 		return recordHealth(k, v, c, report)
 	}
 	return false

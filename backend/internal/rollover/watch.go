@@ -77,7 +77,7 @@ func (w *Watch) Amend(ctx context.Context, prev, next *keyring.Key, r *role.Role
 		if v.State == keyring.StateRetiring && !v.AwaitsRotation() { // it was removed as soon as it had ended
 			v.AcceptedUntil = clock.NoLater(v.AcceptedUntil, c.Now)
 			w.recordEnd(ctx, next, &v, r, use(), c)
-		} else if isUnsettled(&v) {
+		} else if isJudgedAgain(&v) {
 			w.recordCompleted(ctx, next, &v, r, rolloverOf(next, &v, use(), c.Now).Judge(c.Now), c)
 		}
 	}
@@ -86,9 +86,9 @@ func (w *Watch) Amend(ctx context.Context, prev, next *keyring.Key, r *role.Role
 		switch old, _ := prev.Version(v.Number); {
 		case overlapEnded(prev, v):
 			w.recordEnd(ctx, next, v, r, use(), c)
-		case isUnsettled(&old) && v.State.Ended() && !v.LeftBehind():
+		case isJudgedAgain(&old) && v.State.Ended() && !v.LeftBehind():
 			w.recordCompleted(ctx, next, v, r, rolloverOf(next, v, use(), c.Now).Judge(c.Now), c)
-		case isUnsettled(v) && v.Health != "" && isFirstUsed(prev, next):
+		case isJudgedAgain(v) && v.Health != "" && isFirstUsed(prev, next):
 			if report := rolloverOf(next, v, use(), c.Now).Judge(c.Now); report.Status == OnTrack {
 				v.Health = ""
 			}
@@ -178,11 +178,11 @@ func broughtBack(before *keyring.Key, v *keyring.Version, now time.Time) bool {
 	return was && old.StateAt(before.Now(now)).Ended() && v.AcceptedAt(now)
 }
 
-// unsettled is the JudgedAtPercent of a version that has ended, and whose rollover has not completed.
-const unsettled = 100
+// judgeAgain is the JudgedAtPercent of a version that has ended, and whose rollover has not completed.
+const judgeAgain = 100
 
-// isUnsettled reports whether the rollover away from v is judged once more when v can no longer be restored.
-func isUnsettled(v *keyring.Version) bool { return v.LeftBehind() && v.JudgedAtPercent == unsettled }
+// isJudgedAgain reports whether the rollover away from v is judged once more when v can no longer be restored.
+func isJudgedAgain(v *keyring.Version) bool { return v.LeftBehind() && v.JudgedAtPercent == judgeAgain }
 
 // isFirstUsed reports whether a change records the first use of a version.
 func isFirstUsed(prev, next *keyring.Key) bool {
@@ -193,7 +193,7 @@ func isFirstUsed(prev, next *keyring.Key) bool {
 // somebody has not been seen since, it is neither.
 func (w *Watch) recordEnd(ctx context.Context, k *keyring.Key, v *keyring.Version, r *role.Role, use Known, c keyring.Cause) {
 	report := rolloverOf(k, v, use, c.Now).Judge(c.Now)
-	v.Health, v.JudgedAtPercent = "", unsettled
+	v.Health, v.JudgedAtPercent = "", judgeAgain
 	switch {
 	case report.Status == Failed || report.refused || report.aboutToFail:
 		v.Health = string(Failed)

@@ -116,15 +116,15 @@ func play(k *key, c class, p pages, withRestarts bool) outcome {
 	return o
 }
 
-// settles is how long after the end of an incident a finding still counts as right.
-const settles = 3 * time.Hour
+// lateFindings is how long after the end of an incident a finding still counts as right.
+const lateFindings = 3 * time.Hour
 
 func (o *outcome) note(k *key, at time.Duration, look func() (anomaly.Finding, bool)) {
 	f, ok := look()
 	if !ok {
 		return
 	}
-	if slices.Contains(o.class.kinds, f.Kind) && at >= k.begin && at < k.end+settles {
+	if slices.Contains(o.class.kinds, f.Kind) && at >= k.begin && at < k.end+lateFindings {
 		if !o.found {
 			o.found, o.delay = true, at-k.begin
 		}

@@ -264,7 +264,7 @@ func (r *importRun) send(ctx context.Context, batch []imports.Row, try bool) err
 	}
 	for i := range batch { // in the order of the file
 		if !isSent(&batch[i]) {
-			r.settleUnsent(&batch[i])
+			r.setUnsentResult(&batch[i])
 			continue
 		}
 		if results[0].Result == importFailed {
@@ -273,7 +273,7 @@ func (r *importRun) send(ctx context.Context, batch []imports.Row, try bool) err
 		if row := &batch[i]; row.New && !try && results[0].Result == importCreated && row.Item["enabled"] != false {
 			r.opts.created = append(r.opts.created, recipient{name: row.Name})
 		}
-		r.settle(&batch[i], results[0].Result, results[0].Error)
+		r.setResult(&batch[i], results[0].Result, results[0].Error)
 		results = results[1:]
 	}
 	return nil
@@ -283,9 +283,9 @@ func (r *importRun) send(ctx context.Context, batch []imports.Row, try bool) err
 func (r *importRun) leave(batch []imports.Row, result, why string) {
 	for i := range batch {
 		if !isSent(&batch[i]) {
-			r.settleUnsent(&batch[i])
+			r.setUnsentResult(&batch[i])
 		} else {
-			r.settle(&batch[i], result, why)
+			r.setResult(&batch[i], result, why)
 		}
 	}
 }
@@ -293,17 +293,17 @@ func (r *importRun) leave(batch []imports.Row, result, why string) {
 // isSent reports whether the engine is asked to import a row.
 func isSent(row *imports.Row) bool { return row.Fault == "" && row.Repeats == 0 && !row.NeedsKey }
 
-// settleUnsent stores the result of a row that is not sent.
-func (r *importRun) settleUnsent(row *imports.Row) {
+// setUnsentResult stores the result of a row that is not sent.
+func (r *importRun) setUnsentResult(row *imports.Row) {
 	if row.Fault == "" {
-		r.settle(row, importUnchanged, "")
+		r.setResult(row, importUnchanged, "")
 		return
 	}
-	r.settle(row, importFailed, row.Fault)
+	r.setResult(row, importFailed, row.Fault)
 }
 
-// settle stores the result of a row.
-func (r *importRun) settle(row *imports.Row, result, fault string) {
+// setResult stores the result of a row.
+func (r *importRun) setResult(row *imports.Row, result, fault string) {
 	r.counts[result]++
 	done := ImportedRow{Row: row.Line, Customer: row.Original, Name: row.Name, Result: result, Error: fault}
 	switch result {
