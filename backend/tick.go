@@ -80,7 +80,7 @@ func (e *engine) endClaims(ctx context.Context) error {
 	if !e.store.HasClaims() || !e.store.Wall.Trusted() {
 		return nil
 	}
-	return e.claims.Sweep(ctx, func(ctx context.Context, grant claim.Grant) error {
+	return e.claims.Tick(ctx, func(ctx context.Context, grant claim.Grant) error {
 		return e.noteClaim(ctx, grant, keyring.EventClaimRedeemed)
 	})
 }

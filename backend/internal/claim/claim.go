@@ -9,7 +9,7 @@
 //
 // Codes are never stored, only their hashes. An entry is kept for a week after its code
 // has expired, so that a second use is recognised. It may hold the only copy of a key,
-// encrypted, which Codes.Sweep removes soon after the code was redeemed or has expired.
+// encrypted, which Codes.Tick removes soon after the code was redeemed or has expired.
 package claim
 
 import (
@@ -87,7 +87,7 @@ type entry struct {
 	// Request is Vault's id of the request that redeemed the code.
 	Request string `json:"request,omitempty"`
 	// Unrecorded is set while the history of the key may lack the redemption. Such an
-	// entry is also filed under a minute, where Sweep finds it.
+	// entry is also filed under a minute, where Tick finds it.
 	Unrecorded bool `json:"untold,omitempty"`
 	// Sealed is removed soon after the code was redeemed or has expired.
 	Sealed Sealed `json:"sealed,omitempty"`

@@ -34,7 +34,7 @@ const (
 // Codes issues claim codes and redeems each once. It is safe for concurrent use.
 type Codes struct {
 	// stored has a folder for each day, with the entries of the codes that name this day.
-	// ends has a folder for each minute, with an empty entry for each code that Sweep has
+	// ends has a folder for each minute, with an empty entry for each code that Tick has
 	// to look at then.
 	stored, ends store.Folder
 	clock        clock.Clock
@@ -44,10 +44,10 @@ type Codes struct {
 	// Storage may have them all the same, but nobody was given the key.
 	unconfirmed *lru.Cache[string, redemption]
 
-	// swept is when sweepOld last completed, and search how far it has come since. sweepMu
+	// removed is when removeOld last completed, and search how far it has come since. tickMu
 	// guards them.
-	sweepMu sync.Mutex
-	swept   time.Duration
+	tickMu  sync.Mutex
+	removed time.Duration
 	search  search
 	// endMinutes are the minutes for which ends has a folder. It is nil until they have
 	// been listed. endsMu guards it.
@@ -63,10 +63,10 @@ type redemption struct {
 }
 
 // New returns Codes that keep their entries in stored, and in ends an index of the
-// minutes in which Sweep has to look at them.
+// minutes in which Tick has to look at them.
 func New(stored, ends store.Folder, c clock.Clock, rand io.Reader) *Codes {
 	unconfirmed := lrucache.New[string, redemption](maxUnconfirmed)
-	return &Codes{stored: stored, ends: ends, clock: c, rand: rand, unconfirmed: unconfirmed, swept: c.Elapsed()}
+	return &Codes{stored: stored, ends: ends, clock: c, rand: rand, unconfirmed: unconfirmed, removed: c.Elapsed()}
 }
 
 // lock locks the entry of a code and returns the function that unlocks it. Of the digest,

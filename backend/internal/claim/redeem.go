@@ -63,7 +63,7 @@ func (c *Codes) Peek(ctx context.Context, code, request string) (Grant, error) {
 // The redemption is stored before Redeem returns. After a crash in between, only the same
 // request, which Vault repeats, can redeem the code. If storing it fails, the redemption
 // does not count and the code can be redeemed again. The caller records the redemption in
-// the history of the key, and then calls Recorded. If it does not, Sweep soon has it recorded.
+// the history of the key, and then calls Recorded. If it does not, Tick soon has it recorded.
 func (c *Codes) Redeem(ctx context.Context, code, request string, version int) (Grant, error) {
 	at, ok := parse(code)
 	if !ok {
@@ -107,7 +107,7 @@ func (c *Codes) Redeem(ctx context.Context, code, request string, version int) (
 	return e.grant(), nil
 }
 
-// Recorded notes that the history of the key has the redemption of a code, so that Sweep
+// Recorded notes that the history of the key has the redemption of a code, so that Tick
 // does not have it recorded again.
 func (c *Codes) Recorded(ctx context.Context, code string) error {
 	at, ok := parse(code)

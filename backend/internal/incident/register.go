@@ -59,7 +59,7 @@ type Register struct {
 // NewRegister returns a Register for the incidents in records, which are those of the mount of
 // o.Keeper. It touches no storage.
 func NewRegister(records *Records, o Options) *Register {
-	return &Register{Records: records, Options: o, workers: map[string]*worker.Worker{}, swept: o.Keeper.Clock.Elapsed() - sweepEvery}
+	return &Register{Records: records, Options: o, workers: map[string]*worker.Worker{}, swept: o.Keeper.Clock.Elapsed() - removeOldEvery}
 }
 
 // Open stores a new incident with its targets, of which there are none for a whole role. The

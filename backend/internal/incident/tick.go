@@ -12,8 +12,8 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 )
 
-// sweepEvery is how often closed incidents are looked through.
-const sweepEvery = 24 * time.Hour
+// removeOldEvery is how often closed incidents are looked through.
+const removeOldEvery = 24 * time.Hour
 
 // Tick is called about once a minute. It stores how the keys of each incident stand, continues the
 // work, sends its unqueued events, and records what of the checklists has passed. It
@@ -50,7 +50,7 @@ func (r *Register) Tick(ctx context.Context) error {
 		}
 	}
 	r.live.dropUnknown()
-	return errors.Join(failed, r.sweep(ctx))
+	return errors.Join(failed, r.removeOld(ctx))
 }
 
 // Resume starts the work of each incident that was interrupted, and counts its keys. It touches no
@@ -129,13 +129,13 @@ func (i *Incident) notePassed(now time.Time, checks []Check) {
 	i.Passed = passed
 }
 
-// sweep removes closed incidents that were kept for long enough, and what a crash has left of
-// others. It does so once in sweepEvery, but not in the hour after a start or a jump of the wall
+// removeOld removes closed incidents that were kept for long enough, and what a crash has left of
+// others. It does so once in removeOldEvery, but not in the hour after a start or a jump of the wall
 // clock, because that may be wrong.
-func (r *Register) sweep(ctx context.Context) error {
+func (r *Register) removeOld(ctx context.Context) error {
 	now, elapsed := r.store.Now(), r.Keeper.Clock.Elapsed()
 	r.mu.Lock()
-	due := elapsed-r.swept >= sweepEvery
+	due := elapsed-r.swept >= removeOldEvery
 	r.mu.Unlock()
 	if !due || !r.store.Wall.Steady() {
 		return nil

@@ -143,7 +143,7 @@ func (r *run) doPastMinutes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.SweepMarkers(ctx)
+	return s.RemoveMarkers(ctx)
 }
 
 // doMinute does what is due for the keys that are indexed under a minute. It reports whether any

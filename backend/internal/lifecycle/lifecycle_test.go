@@ -212,7 +212,7 @@ func (w *world) tick() error {
 			return err
 		}
 	}
-	return w.keeper.Store.SweepMarkers(ctx)
+	return w.keeper.Store.RemoveMarkers(ctx)
 }
 
 func (w *world) mustTick() {

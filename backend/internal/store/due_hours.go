@@ -88,8 +88,8 @@ func (d *dueIndex) setMinute(ctx context.Context, minute int64) error {
 	return nil
 }
 
-// SweepMarkers removes the markers of past hours in which nothing is left.
-func (s *Store) SweepMarkers(ctx context.Context) error {
+// RemoveMarkers removes the markers of past hours in which nothing is left.
+func (s *Store) RemoveMarkers(ctx context.Context) error {
 	d := s.due
 	present := s.clock.Now().Unix() / 3600
 	d.mu.Lock()

@@ -228,7 +228,7 @@ func TestAMarkerPerHour(t *testing.T) {
 	if _, err := w.store.DueMinutes(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.store.SweepMarkers(t.Context()); err != nil {
+	if err := w.store.RemoveMarkers(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got := w.memory.Paths("dueh/"); !slices.Equal(got, want[2:]) && !slices.Equal(got, want[1:]) {
@@ -333,7 +333,7 @@ func TestAnEntryWrittenWhileItsMinuteIsClosed(t *testing.T) {
 				t.Fatal(err)
 			}
 			land("after the minute is done")
-			if err := w.store.SweepMarkers(t.Context()); err != nil {
+			if err := w.store.RemoveMarkers(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			land("after the hour is swept")
@@ -372,7 +372,7 @@ func TestConcurrentSweepsOfAMarker(t *testing.T) {
 	var sweeps sync.WaitGroup
 	for range 4 {
 		sweeps.Go(func() {
-			if err := w.store.SweepMarkers(t.Context()); err != nil {
+			if err := w.store.RemoveMarkers(t.Context()); err != nil {
 				t.Error(err)
 			}
 		})

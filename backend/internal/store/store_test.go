@@ -116,7 +116,7 @@ func (w *world) tick() []string {
 			w.t.Fatal(err)
 		}
 	}
-	if err := w.store.SweepMarkers(w.t.Context()); err != nil {
+	if err := w.store.RemoveMarkers(w.t.Context()); err != nil {
 		w.t.Fatal(err)
 	}
 	return all

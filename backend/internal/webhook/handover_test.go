@@ -103,7 +103,7 @@ func TestAKeyThatIsDeliveredLateCanBeClaimed(t *testing.T) {
 	for range 20 {
 		r.pass(time.Hour)
 		r.clock.Advance(time.Hour)
-		if err := r.redeem.Sweep(t.Context(), nil); err != nil {
+		if err := r.redeem.Tick(t.Context(), nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -306,7 +306,7 @@ func TestADamagedClaimCostsItsCodeOnly(t *testing.T) {
 		t.Errorf("%d requests", len(all))
 	}
 	r.clock.Advance(25 * time.Hour)
-	if err := r.redeem.Sweep(t.Context(), nil); err != nil || len(r.memory.Paths("claim")) != 0 {
+	if err := r.redeem.Tick(t.Context(), nil); err != nil || len(r.memory.Paths("claim")) != 0 {
 		t.Errorf("left %v, %v", r.memory.Paths("claim"), err)
 	}
 }

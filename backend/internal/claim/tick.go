@@ -21,19 +21,19 @@ const (
 	// keepExpired is how long an entry is kept after its code has expired, so that a
 	// second use is recognised.
 	keepExpired = 7 * 24 * time.Hour
-	// sweepEvery is the time between two searches for old entries, and sweepAgain the time
+	// removeOldEvery is the time between two searches for old entries, and removeOldAgain the time
 	// after one in which something failed.
-	sweepEvery = 24 * time.Hour
-	sweepAgain = time.Hour
-	// maxSwept is how many old entries one call of Sweep deletes, and maxRead how many it reads.
-	maxSwept = 1000
-	maxRead  = 5000
+	removeOldEvery = 24 * time.Hour
+	removeOldAgain = time.Hour
+	// maxRemoved is how many old entries one call of Tick deletes, and maxRead how many it reads.
+	maxRemoved = 1000
+	maxRead    = 5000
 )
 
 // RecordFunc records the redemption of a code in the history of its key.
 type RecordFunc func(ctx context.Context, g Grant) error
 
-// Sweep removes encrypted keys whose codes were redeemed or have expired, and deletes entries
+// Tick removes encrypted keys whose codes were redeemed or have expired, and deletes entries
 // a week after their codes have expired. It may be called at any time. What fails is tried
 // again by a later call, and holds up nothing else.
 //
@@ -42,17 +42,17 @@ type RecordFunc func(ctx context.Context, g Grant) error
 // count as recorded.
 //
 // The first call lists the minutes for which entries are filed, and each such minute that is
-// over costs another List. Once a day, Sweep lists the old entries and reads each. If there are
+// over costs another List. Once a day, Tick lists the old entries and reads each. If there are
 // many, the next calls go on with it. Otherwise it touches no storage.
-func (c *Codes) Sweep(ctx context.Context, record RecordFunc) error {
-	return errors.Join(c.sweepEnds(ctx, record), c.sweepOld(ctx))
+func (c *Codes) Tick(ctx context.Context, record RecordFunc) error {
+	return errors.Join(c.endDue(ctx, record), c.removeOld(ctx))
 }
 
-// sweepOld deletes the entries of codes that expired more than a week ago, once a day.
-func (c *Codes) sweepOld(ctx context.Context) error {
-	c.sweepMu.Lock()
-	defer c.sweepMu.Unlock()
-	if c.clock.Elapsed()-c.swept < sweepEvery {
+// removeOld deletes the entries of codes that expired more than a week ago, once a day.
+func (c *Codes) removeOld(ctx context.Context) error {
+	c.tickMu.Lock()
+	defer c.tickMu.Unlock()
+	if c.clock.Elapsed()-c.removed < removeOldEvery {
 		return nil
 	}
 	days, err := c.stored.List(ctx)
@@ -61,13 +61,13 @@ func (c *Codes) sweepOld(ctx context.Context) error {
 	}
 	slices.Sort(days)
 	old := dayOf(c.clock.Now().Add(-keepExpired))
-	call := sweepCall{}
+	call := tickCall{}
 	for _, name := range days {
 		day := strings.TrimSuffix(name, "/")
 		if n, err := strconv.ParseInt(day, 10, 64); err != nil || n >= old || day < c.search.day {
 			continue
 		}
-		c.sweepDay(ctx, day, &call)
+		c.removeDay(ctx, day, &call)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -79,15 +79,15 @@ func (c *Codes) sweepOld(ctx context.Context) error {
 	if call.full() {
 		return call.failed.err()
 	}
-	c.swept = c.clock.Elapsed()
+	c.removed = c.clock.Elapsed()
 	if c.search.failed {
-		c.swept -= sweepEvery - sweepAgain
+		c.removed -= removeOldEvery - removeOldAgain
 	}
 	c.search = search{}
 	return call.failed.err()
 }
 
-// search is how far a search for old entries has come, which may take several calls of Sweep.
+// search is how far a search for old entries has come, which may take several calls of Tick.
 type search struct {
 	// day and id are those of the last entry that was looked at, empty at the beginning.
 	day, id string
@@ -95,18 +95,18 @@ type search struct {
 	failed bool
 }
 
-// sweepCall is what one call of Sweep has done with old entries.
-type sweepCall struct {
+// tickCall is what one call of Tick has done with old entries.
+type tickCall struct {
 	read, removed int
 	failed        failures
 }
 
 // full reports whether the call has done as much as it may.
-func (s *sweepCall) full() bool { return s.read >= maxRead || s.removed >= maxSwept }
+func (s *tickCall) full() bool { return s.read >= maxRead || s.removed >= maxRemoved }
 
-// sweepDay deletes the old entries in the folder of a day, from where the search has come to, until
+// removeDay deletes the old entries in the folder of a day, from where the search has come to, until
 // the call is full. An entry that cannot be decoded is deleted too, unless a newer plugin wrote it.
-func (c *Codes) sweepDay(ctx context.Context, day string, call *sweepCall) {
+func (c *Codes) removeDay(ctx context.Context, day string, call *tickCall) {
 	ids, err := c.stored.In(day).List(ctx)
 	if err != nil {
 		call.failed.add(fmt.Errorf("list claims: %w", err))
@@ -140,7 +140,7 @@ func (c *Codes) sweepDay(ctx context.Context, day string, call *sweepCall) {
 	}
 }
 
-// Sweep must not read all entries to find those that need it. So an entry is filed under a
+// Tick must not read all entries to find those that need it. So an entry is filed under a
 // minute, in the folder ends, before it is written:
 //
 //   - One with an encrypted key, under the minute in which the code expires. If the code is
@@ -151,7 +151,7 @@ func (c *Codes) sweepDay(ctx context.Context, day string, call *sweepCall) {
 //
 // It does no harm if an entry needs nothing when its minute is over.
 
-// fileEnd files an entry for Sweep to look at once the time end is over.
+// fileEnd files an entry for Tick to look at once the time end is over.
 func (c *Codes) fileEnd(ctx context.Context, at location, end time.Time) error {
 	minute := (end.Unix() + 59) / 60 // the first one that begins at end or later, counted from 1970
 	if err := c.ends.In(strconv.FormatInt(minute, 10)).PutRaw(ctx, at.day+"."+at.id, nil); err != nil {
@@ -165,10 +165,10 @@ func (c *Codes) fileEnd(ctx context.Context, at location, end time.Time) error {
 	return nil
 }
 
-// sweepEnds looks at the entries that are filed under minutes that are over. A minute in which
+// endDue looks at the entries that are filed under minutes that are over. A minute in which
 // something failed, or under which an entry was filed meanwhile, is looked at again by the
 // next call.
-func (c *Codes) sweepEnds(ctx context.Context, record RecordFunc) error {
+func (c *Codes) endDue(ctx context.Context, record RecordFunc) error {
 	minutes, err := c.overdueEnds(ctx)
 	if err != nil {
 		return err
@@ -181,7 +181,7 @@ func (c *Codes) sweepEnds(ctx context.Context, record RecordFunc) error {
 		c.endsMu.Lock()
 		delete(c.endMinutes, minute)
 		c.endsMu.Unlock()
-		if !c.sweepMinute(ctx, minute, record, &failed) {
+		if !c.endMinute(ctx, minute, record, &failed) {
 			c.endsMu.Lock()
 			c.endMinutes[minute] = struct{}{}
 			c.endsMu.Unlock()
@@ -217,9 +217,9 @@ func (c *Codes) overdueEnds(ctx context.Context) ([]int64, error) {
 	return due, nil
 }
 
-// sweepMinute looks at the entries that are filed under a minute, and reports whether all
+// endMinute looks at the entries that are filed under a minute, and reports whether all
 // went well.
-func (c *Codes) sweepMinute(ctx context.Context, minute int64, record RecordFunc, failed *failures) bool {
+func (c *Codes) endMinute(ctx context.Context, minute int64, record RecordFunc, failed *failures) bool {
 	folder, before := strconv.FormatInt(minute, 10), failed.count
 	names, err := c.ends.In(folder).List(ctx)
 	if err != nil {
@@ -230,20 +230,20 @@ func (c *Codes) sweepMinute(ctx context.Context, minute int64, record RecordFunc
 			failed.add(ctx.Err())
 			break
 		}
-		if err := c.sweepFiled(ctx, folder, name, record); err != nil {
+		if err := c.endFiled(ctx, folder, name, record); err != nil {
 			failed.add(err)
 		}
 	}
 	return failed.count == before
 }
 
-// sweepFiled does what an entry that is filed under a minute needs, and removes it from this
+// endFiled does what an entry that is filed under a minute needs, and removes it from this
 // minute. It holds the lock of the code for both, because Redeem files an entry before it
 // writes it.
-func (c *Codes) sweepFiled(ctx context.Context, minute, name string, record RecordFunc) error {
+func (c *Codes) endFiled(ctx context.Context, minute, name string, record RecordFunc) error {
 	if day, id, ok := strings.Cut(name, "."); ok && len(id) == idLength {
 		defer c.lock(location{digest: id})()
-		if err := c.sweepEntry(ctx, location{day: day, id: id}, record); err != nil {
+		if err := c.endEntry(ctx, location{day: day, id: id}, record); err != nil {
 			return err
 		}
 	}
@@ -253,10 +253,10 @@ func (c *Codes) sweepFiled(ctx context.Context, minute, name string, record Reco
 	return nil
 }
 
-// sweepEntry removes the encrypted key from an entry if it is no longer needed, and calls record
+// endEntry removes the encrypted key from an entry if it is no longer needed, and calls record
 // if the history of the key may lack the redemption. An entry that cannot be decoded is deleted,
 // and its code is then unknown. The caller holds the lock of the code.
-func (c *Codes) sweepEntry(ctx context.Context, at location, record RecordFunc) error {
+func (c *Codes) endEntry(ctx context.Context, at location, record RecordFunc) error {
 	raw, err := c.stored.In(at.day).GetRaw(ctx, at.id)
 	if err != nil {
 		return fmt.Errorf("read a claim: %w", err)

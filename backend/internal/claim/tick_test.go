@@ -42,10 +42,10 @@ func (r *rig) holds(t *testing.T) (paths []string) {
 	return paths
 }
 
-// TestARedemptionDuringASweepIsToldByTheNext checks that a redemption is reported even if
-// it comes while a sweep looks at its minute, and nobody else reports it. The next sweep
+// TestARedemptionDuringATickIsToldByTheNext checks that a redemption is reported even if
+// it comes while a tick looks at its minute, and nobody else reports it. The next tick
 // looks at that minute again.
-func TestARedemptionDuringASweepIsToldByTheNext(t *testing.T) {
+func TestARedemptionDuringATickIsToldByTheNext(t *testing.T) {
 	t.Parallel()
 	r := newRig()
 	var told []string
@@ -69,7 +69,7 @@ func TestARedemptionDuringASweepIsToldByTheNext(t *testing.T) {
 		}
 	})
 	for range 2 {
-		if err := r.Sweep(t.Context(), tell); err != nil {
+		if err := r.Tick(t.Context(), tell); err != nil {
 			t.Error(err)
 		}
 	}
@@ -83,7 +83,7 @@ func TestOldClaimsAreForgotten(t *testing.T) {
 	r := newRig()
 	issued(t, r, 0)
 	sweep := func() int {
-		if err := r.Sweep(t.Context(), nil); err != nil {
+		if err := r.Tick(t.Context(), nil); err != nil {
 			t.Fatal(err)
 		}
 		return r.memory.Len()
@@ -114,12 +114,12 @@ func TestOldClaimsAreForgotten(t *testing.T) {
 
 // TestAKeyThatNobodyClaimsGoesWithItsClaim checks that a key that is stored only in a claim
 // is removed within a minute of the claim's end, also by another process. Before that, the
-// sweep reads nothing.
+// tick reads nothing.
 func TestAKeyThatNobodyClaimsGoesWithItsClaim(t *testing.T) {
 	t.Parallel()
 	for _, again := range []bool{false, true} {
 		r := newRig()
-		if err := r.Sweep(t.Context(), nil); err != nil {
+		if err := r.Tick(t.Context(), nil); err != nil {
 			t.Fatal(err)
 		}
 		codes := []string{r.handOver(t, "k1", 90*time.Minute), r.handOver(t, "k2", 0)}
@@ -132,7 +132,7 @@ func TestAKeyThatNobodyClaimsGoesWithItsClaim(t *testing.T) {
 		}
 		sweep := func() {
 			t.Helper()
-			if err := redeem.Sweep(t.Context(), nil); err != nil {
+			if err := redeem.Tick(t.Context(), nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -173,7 +173,7 @@ func TestAClaimThatStorageDoesNotGiveHoldsNoOtherUp(t *testing.T) {
 	r.faulty.Inject(storetest.Fault{At: 1, Rest: true, Only: func(op storetest.Op) bool { return op.Kind == storetest.Get && op.Path == bad }})
 	r.clock.Advance(3 * time.Hour)
 	for range 2 {
-		if err := r.Sweep(t.Context(), nil); !errors.Is(err, storetest.ErrInjected) {
+		if err := r.Tick(t.Context(), nil); !errors.Is(err, storetest.ErrInjected) {
 			t.Errorf("%v", err)
 		}
 		if held := r.holds(t); len(held) != 1 || held[0] != bad || len(r.memory.Paths("claimend/")) != 1 {
@@ -181,15 +181,15 @@ func TestAClaimThatStorageDoesNotGiveHoldsNoOtherUp(t *testing.T) {
 		}
 	}
 	r.clock.Advance(9 * 24 * time.Hour)
-	if err := r.Sweep(t.Context(), nil); !errors.Is(err, storetest.ErrInjected) {
+	if err := r.Tick(t.Context(), nil); !errors.Is(err, storetest.ErrInjected) {
 		t.Errorf("%v", err)
 	}
 	if left := r.memory.Paths("claim/"); len(left) != 1 {
 		t.Errorf("left of old: %v", left)
 	}
 	r.faulty.Heal()
-	r.clock.Advance(sweepAgain)
-	if err := r.Sweep(t.Context(), nil); err != nil {
+	r.clock.Advance(removeOldAgain)
+	if err := r.Tick(t.Context(), nil); err != nil {
 		t.Error(err)
 	}
 	if left := append(r.memory.Paths("claim/"), r.memory.Paths("claimend/")...); len(left) != 0 {
@@ -221,17 +221,17 @@ func TestUnusedHandOverCodesAreReadOnce(t *testing.T) {
 		}
 		counting := storetest.NewCounting(r.memory)
 		r.stored, r.ends = foldersOf(counting)
-		// pass lets days pass, and returns how many entries the sweeps of the last one read.
+		// pass lets days pass, and returns how many entries the ticks of the last one read.
 		pass := func(days int) (read int) {
 			t.Helper()
 			r.clock.Advance(time.Duration(days) * 24 * time.Hour)
 			for range 10 {
 				counting.Reset()
-				if err := r.Sweep(t.Context(), nil); err != nil {
+				if err := r.Tick(t.Context(), nil); err != nil {
 					t.Fatal(err)
 				}
 				n := counting.Under("claim/")
-				if n.Get > maxRead || n.Delete > maxSwept {
+				if n.Get > maxRead || n.Delete > maxRemoved {
 					t.Fatalf("one call takes %s", n)
 				}
 				read += n.Get
