@@ -58,7 +58,7 @@ func (w *cutWorld) oneTick() int {
 		err = e.endClaims(w.t.Context())
 	}
 	if err == nil {
-		err = e.evidence.Tend(w.t.Context())
+		err = e.evidence.Tick(w.t.Context())
 	}
 	if err == nil {
 		err = e.bulk.Run(w.t.Context())

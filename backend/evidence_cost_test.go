@@ -21,7 +21,7 @@ func TestEvidenceCostsLittle(t *testing.T) {
 	m.role(object{"overlap_period": "1h"})
 	tend := func() {
 		t.Helper()
-		if err := m.engineNow().evidence.Tend(t.Context()); err != nil {
+		if err := m.engineNow().evidence.Tick(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}

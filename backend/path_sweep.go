@@ -55,7 +55,7 @@ func (b *Backend) sweep(ctx context.Context, c *call) (*logical.Response, error)
 		if err := c.endClaims(ctx); err != nil {
 			return nil, err
 		}
-		if err := c.evidence.Tend(ctx); err != nil {
+		if err := c.evidence.Tick(ctx); err != nil {
 			return nil, err
 		}
 		if err := c.incidents.Sweep(ctx); err != nil {

@@ -29,7 +29,7 @@ func (e *engine) tick(ctx context.Context) error {
 	if errors.Is(err, jobs.ErrClockJumped) { // logged once, when it jumped
 		return errors.Join(resumed, opened, e.flush(ctx))
 	}
-	return errors.Join(err, e.flush(ctx), e.endClaims(ctx), e.incidents.Tick(ctx), e.evidence.Tend(ctx))
+	return errors.Join(err, e.flush(ctx), e.endClaims(ctx), e.incidents.Tick(ctx), e.evidence.Tick(ctx))
 }
 
 // flush stores what was counted, and lets webhooks continue after a failure.

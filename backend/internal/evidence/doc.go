@@ -8,7 +8,7 @@
 //
 // Before a commit that ends a version, [Log.NoteEnded] adds a line to an entry beside the key.
 // The commit may still fail, so the line is no proof yet. About once an hour, or when there are
-// many lines, [Log.Tend] compares them with the key as it is stored. If the key still has the
+// many lines, [Log.Tick] compares them with the key as it is stored. If the key still has the
 // version, its end is as the key says; if it was pruned, its end is as the last line says.
 // These lines move to pages, which are in the order of time, and the entry is deleted. So a
 // crash at any point neither loses a line nor doubles it.

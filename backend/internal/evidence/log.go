@@ -198,13 +198,13 @@ func (l *Log) noteGap(ctx context.Context) error {
 	return l.store.MissesEvidence(ctx, l.store.Now())
 }
 
-// Tend moves waiting lines to pages when they are due, and removes lines that are older than
+// Tick moves waiting lines to pages when they are due, and removes lines that are older than
 // the retention. It does not remove any until the wall clock has run evenly for an hour.
 //
 // It is called about once a minute. If nothing is due, only the first call after a start touches
 // storage: it makes two lists, and reads an entry for each process that took charge and for each
 // key with waiting lines. Another list follows when lines are first moved or may be removed.
-func (l *Log) Tend(ctx context.Context) error {
+func (l *Log) Tick(ctx context.Context) error {
 	if err := l.Open(ctx); err != nil {
 		return err
 	}

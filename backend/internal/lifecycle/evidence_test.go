@@ -197,7 +197,7 @@ func evidenceAtRandom(t *testing.T, seed uint64) bool {
 			return w.keeper.Delete(t.Context(), id, byTest())
 		},
 		w.tick,
-		func() error { return w.evidence.Tend(t.Context()) },
+		func() error { return w.evidence.Tick(t.Context()) },
 		func() error { w.clock.Advance(time.Duration(random.IntN(100)) * time.Minute); return w.tick() },
 	}
 	var done []string
@@ -244,7 +244,7 @@ func TestEvidenceWhileManyEnd(t *testing.T) {
 		others.Go(func() {
 			for ctx.Err() == nil {
 				w.clock.Advance(10 * time.Minute)
-				if err := w.evidence.Tend(t.Context()); err != nil {
+				if err := w.evidence.Tick(t.Context()); err != nil {
 					t.Error(err)
 				}
 				if _, err := w.evidence.Read(t.Context(), evidence.Query{Limit: 50}); err != nil {
