@@ -129,7 +129,7 @@ func (kp *Keeper) rotateIfDue(ctx context.Context, k *keyring.Key, r *role.Role,
 	}
 	next, _, err := kp.nextVersion(ctx, k, r, p, o, cause)
 	if err == nil && onlyInAnswer(next, r) {
-		return k.Block(cause, nobodyCanClaim+"it was claimable a moment ago", cause.Now.Add(claimRetry)), nil
+		return k.Block(cause, notClaimable+"it was claimable a moment ago", cause.Now.Add(claimRetry)), nil
 	}
 	var refusal *keyring.RuleError
 	if errors.As(err, &refusal) {

@@ -22,7 +22,7 @@ const (
 	// claimUnknown is the same if the webhooks cannot be read.
 	claimUnknown = time.Minute
 
-	nobodyCanClaim = "retrievable=false, and no client could claim the new key: "
+	notClaimable = "retrievable=false, and no client could claim the new key: "
 )
 
 // onlyInAnswer reports whether the plaintext of the newest version of k is in the answer to the
@@ -62,7 +62,7 @@ func (kp *Keeper) waitForClaims(ctx context.Context, k *keyring.Key, r *role.Rol
 		next.RotateAt = cause.Now.Add(claimUnknown)
 		return next, nil
 	case why != "":
-		return k.Block(cause, nobodyCanClaim+why, cause.Now.Add(claimRetry)), nil
+		return k.Block(cause, notClaimable+why, cause.Now.Add(claimRetry)), nil
 	}
 	return nil, nil
 }
@@ -98,9 +98,9 @@ func (kp *Keeper) Unclaimable(ctx context.Context, k *keyring.Key) string {
 	return why
 }
 
-// nobodyClaims returns why no webhook would hand over a new version of k. It returns "" if one
+// whyNotClaimable returns why no webhook would hand over a new version of k. It returns "" if one
 // would, even if that may take long. The error says that the webhooks cannot be read.
-func (kp *Keeper) nobodyClaims(ctx context.Context, k *keyring.Key) (why string, err error) {
+func (kp *Keeper) whyNotClaimable(ctx context.Context, k *keyring.Key) (why string, err error) {
 	can, why, err := kp.claimable(ctx, k)
 	if can || err != nil {
 		return "", err
@@ -108,15 +108,15 @@ func (kp *Keeper) nobodyClaims(ctx context.Context, k *keyring.Key) (why string,
 	return why, nil
 }
 
-// nobodyGets returns why nobody would get the pending version of k if it became active now. It
+// whyPendingNotClaimable returns why nobody would get the pending version of k if it became active now. It
 // returns "" if somebody would, or has used it already. It does so too if the webhooks cannot be
 // read: with that version the client may have a key, and without it has none. The error is that
 // of ctx.
-func (kp *Keeper) nobodyGets(ctx context.Context, k *keyring.Key, pending keyring.Version) (why string, err error) {
+func (kp *Keeper) whyPendingNotClaimable(ctx context.Context, k *keyring.Key, pending keyring.Version) (why string, err error) {
 	if len(pending.SealedForClaim) == 0 || !pending.FirstReadTime.IsZero() || !pending.FirstUsedTime.IsZero() {
 		return "", nil
 	}
-	if why, err = kp.nobodyClaims(ctx, k); err != nil {
+	if why, err = kp.whyNotClaimable(ctx, k); err != nil {
 		return "", ctx.Err()
 	}
 	return why, nil
@@ -163,5 +163,5 @@ func (kp *Keeper) holdPromotion(ctx context.Context, k *keyring.Key, r *role.Rol
 	case why == "":
 		return k, nil
 	}
-	return k.PutOff(cause, nobodyCanClaim+why, cause.Now.Add(claimRetry)), nil
+	return k.PutOff(cause, notClaimable+why, cause.Now.Add(claimRetry)), nil
 }

@@ -42,7 +42,7 @@ func (kp *Keeper) RotateForJob(ctx context.Context, id, job string, cause keyrin
 			if err != nil {
 				return nil, err
 			}
-			return nil, &keyring.RuleError{Rule: keyring.ErrNobodyCanRead, Text: nobodyCanClaim + why}
+			return nil, &keyring.RuleError{Rule: keyring.ErrNobodyCanRead, Text: notClaimable + why}
 		}
 		done, retired = true, len(result.Retired)
 		return next.WithJob(keyring.AppliedJob{ID: job, Retired: retired}, kp.JobOver), nil
@@ -106,7 +106,7 @@ func (kp *Keeper) mintSuccessor(ctx context.Context, k *keyring.Key, r *role.Rol
 		return nil, "", nil
 	}
 	if pending, ok := k.Planned(); ok && !slices.Contains(k.Leaked(leak, now), pending.Number) {
-		why, err := kp.nobodyGets(ctx, k, pending)
+		why, err := kp.whyPendingNotClaimable(ctx, k, pending)
 		if err != nil {
 			return nil, "", err
 		}
@@ -122,7 +122,7 @@ func (kp *Keeper) mintSuccessor(ctx context.Context, k *keyring.Key, r *role.Rol
 	if len(material.Sealed)+len(material.SealedForClaim) > 0 {
 		return &material, "", nil
 	}
-	why, err := kp.nobodyClaims(ctx, k)
+	why, err := kp.whyNotClaimable(ctx, k)
 	switch {
 	case err != nil:
 		return nil, "", err // the work is tried again, and then makes a successor
@@ -134,4 +134,4 @@ func (kp *Keeper) mintSuccessor(ctx context.Context, k *keyring.Key, r *role.Rol
 
 // rotateByHand begins the reason for which a leaked key has no successor. What to do comes first,
 // because an incident keeps only the beginning of a long text.
-const rotateByHand = "rotate it, and hand over the key in the answer: " + nobodyCanClaim
+const rotateByHand = "rotate it, and hand over the key in the answer: " + notClaimable

@@ -37,7 +37,7 @@ func (kp *Keeper) Revoke(ctx context.Context, id string, o keyring.RevokeOptions
 		}
 		kept := KeepPlaintext(k, r) // it may be the successor
 		if pending, ok := kept.Pending(); ok && successor {
-			why, err := kp.nobodyGets(ctx, kept, pending)
+			why, err := kp.whyPendingNotClaimable(ctx, kept, pending)
 			if err != nil {
 				return nil, err
 			}
