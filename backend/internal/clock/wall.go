@@ -31,8 +31,8 @@ type Wall struct {
 	// last is what the clocks showed at the last Check, and trusted what they showed at the last
 	// one that trusted the wall clock.
 	last, trusted reading
-	// doubted is until when the wall clock is not trusted, by Elapsed.
-	doubted time.Duration
+	// distrustedUntil is until when the wall clock is not trusted, by Elapsed.
+	distrustedUntil time.Duration
 	// even is when the wall clock last jumped, or was first looked at, by Elapsed.
 	even time.Duration
 }
@@ -56,10 +56,10 @@ func (w *Wall) Check() (trusted, jumped bool) {
 	defer w.mu.Unlock()
 	now := reading{w.clock.Now(), w.clock.Elapsed()}
 	if jumped = jumpBetween(w.last, now); jumped {
-		w.even, w.doubted = now.elapsed, now.elapsed+settling
+		w.even, w.distrustedUntil = now.elapsed, now.elapsed+settling
 	}
 	w.last = now
-	if trusted = now.elapsed >= w.doubted; trusted {
+	if trusted = now.elapsed >= w.distrustedUntil; trusted {
 		w.trusted = now
 	}
 	return trusted, jumped
