@@ -171,16 +171,16 @@ type liveIncident struct {
 
 // liveIncidents has a liveIncident for each incident that is not closed, by its UID.
 type liveIncidents struct {
-	mu     sync.Mutex
-	byMark map[string]*liveIncident
+	mu    sync.Mutex
+	byUID map[string]*liveIncident
 }
 
 // of returns a liveIncident, and makes it if there is none. The caller holds mu.
 func (all *liveIncidents) of(uid string) *liveIncident {
-	t := all.byMark[uid]
+	t := all.byUID[uid]
 	if t == nil {
 		t = &liveIncident{ends: map[int64]int{}, uncertain: map[string]progress{}}
-		all.byMark[uid] = t
+		all.byUID[uid] = t
 	}
 	return t
 }
@@ -221,14 +221,14 @@ func (all *liveIncidents) endTriedBy(uid string, now time.Time) {
 func (all *liveIncidents) dropUnknown() {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	maps.DeleteFunc(all.byMark, func(_ string, t *liveIncident) bool { return !t.known })
+	maps.DeleteFunc(all.byUID, func(_ string, t *liveIncident) bool { return !t.known })
 }
 
 // drop forgets the liveIncident of a closed incident.
 func (all *liveIncidents) drop(uid string) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	delete(all.byMark, uid)
+	delete(all.byUID, uid)
 }
 
 // listsFew reports whether holders names too few of those who wait for the same, and lacks some who had no
@@ -325,7 +325,7 @@ func (r *Records) Committed(prev, next *keyring.Key, err error) {
 	r.live.mu.Lock()
 	defer r.live.mu.Unlock()
 	for _, m := range next.Jobs {
-		t := r.live.byMark[m.ID]
+		t := r.live.byUID[m.ID]
 		if t == nil || !t.has(next.ID) {
 			continue // a job, or a closed incident, or the key will be counted
 		}
@@ -350,7 +350,7 @@ func (r *Records) current(i *Incident) *Incident {
 	r.live.mu.Lock()
 	defer r.live.mu.Unlock()
 	now := *i
-	t := r.live.byMark[i.UID]
+	t := r.live.byUID[i.UID]
 	if t == nil {
 		return &now
 	}
@@ -375,7 +375,7 @@ func (r *Records) current(i *Incident) *Incident {
 func (r *Records) position(uid string) feed.Position {
 	r.live.mu.Lock()
 	defer r.live.mu.Unlock()
-	if t := r.live.byMark[uid]; t != nil {
+	if t := r.live.byUID[uid]; t != nil {
 		return t.position
 	}
 	return feed.Position{}

@@ -88,7 +88,7 @@ const storeSlack = time.Second
 const storeMost = time.Hour
 
 // ExtendForSlowWrite makes up for a slow write of k, which began at k.Recorded and ended at
-// now. Clients may have been given the former version until now, and are to have the whole
+// now. Clients may have been given the previous version until now, and are to have the whole
 // overlap from now on. So it moves the ends of the overlaps that k has begun or extended since
 // prev by the time that the write took, but never past the age of a version or the longest life
 // of its lease. It reports whether it has changed k, which then has to be stored again.

@@ -70,7 +70,7 @@ type Key struct {
 	// active again.
 	EndedByForce bool `json:"ended_by_force,omitempty"`
 	// Unclaimed is set if nobody could claim the active version when it was promoted. Clients
-	// then have only the former one, until another becomes active.
+	// then have only the previous one, until another becomes active.
 	Unclaimed bool `json:"unclaimed,omitempty"`
 	// Blocked is why a rotation or promotion that is due has to wait, empty if none has.
 	Blocked string `json:"blocked,omitempty"`

@@ -91,11 +91,11 @@ func (k *Key) EndedBy(o RevokeOptions) []int {
 	return numbers
 }
 
-// replaceEnded gives the key an active version after former, the active one, was ended: the
+// replaceEnded gives the key an active version after previous, the active one, was ended: the
 // planned version unless o.EndPending ends it, or else o.Successor. Without o.Successor the key is left without an active
 // version, which is refused (ErrEndsActive) unless o.Force is set. A leased key never gets a
 // successor.
-func (k *Key) replaceEnded(c Cause, p Policy, o RevokeOptions, former int) error {
+func (k *Key) replaceEnded(c Cause, p Policy, o RevokeOptions, previous int) error {
 	if pending, ok := k.Planned(); ok && o.EndPending {
 		k.retireEarly(c, k.at(pending.Number), "no client could have claimed it")
 	}
@@ -105,11 +105,11 @@ func (k *Key) replaceEnded(c Cause, p Policy, o RevokeOptions, former int) error
 			return nil
 		}
 		why := ""
-		if !o.All && o.Version != former {
+		if !o.All && o.Version != previous {
 			why = fmt.Sprintf(" and was handed out in exchange for version %d", o.Version)
 		}
 		return refuse(ErrEndsActive, "version %d of %s is active%s: set rotate=true to make its successor in the same step, "+
-			"or force=true to leave the key without an active version", former, k.Label(), why)
+			"or force=true to leave the key without an active version", previous, k.Label(), why)
 	}
 	k.RotateAt, k.Blocked = time.Time{}, ""
 	if pending, ok := k.Planned(); ok {

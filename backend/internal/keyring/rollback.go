@@ -14,9 +14,9 @@ import (
 type RollbackOptions struct {
 	// Version is the one to make active; 0 means the one before the active.
 	Version int
-	// Overlap is how long the former active version stays accepted.
+	// Overlap is how long the previous version stays accepted.
 	Overlap time.Duration
-	// RevokeNewer revokes the former active version instead, and all versions that are newer
+	// RevokeNewer revokes the previous version instead, and all versions that are newer
 	// than Version.
 	RevokeNewer bool
 	// Force allows a version whose plaintext is gone, and retires the oldest retiring versions
@@ -25,7 +25,7 @@ type RollbackOptions struct {
 }
 
 // Rollback makes a retiring version, or a retired one inside its rollback
-// window, active again. The former active version and an offered one are accepted
+// window, active again. The previous version and an offered one are accepted
 // for a full overlap from now, a planned one is retired, other retiring ones keep their
 // deadlines, and the next automatic rotation is due as after a rotation at c.Now.
 //
@@ -55,7 +55,7 @@ func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
 	if o.RevokeNewer {
 		n.revokeNewer(c, target, previous.Number)
 	}
-	// Where the former active version leaves the window, the target takes its
+	// Where the previous version leaves the window, the target takes its
 	// place, and nothing has to make room.
 	leaves := hasFormer && (o.RevokeNewer || o.Overlap == 0)
 	if (n.at(target).State == StateRetired || !n.at(target).counts()) && !leaves {
@@ -128,11 +128,11 @@ func (k *Key) newestBefore(now time.Time, active int) int {
 	return fallback
 }
 
-// revokeNewer revokes former and all versions that are newer than target.
-func (k *Key) revokeNewer(c Cause, target, former int) {
+// revokeNewer revokes previous and all versions that are newer than target.
+func (k *Key) revokeNewer(c Cause, target, previous int) {
 	for i := range k.Versions {
 		v := &k.Versions[i]
-		if v.Number != former && v.Number <= target || v.State.Final() {
+		if v.Number != previous && v.Number <= target || v.State.Final() {
 			continue
 		}
 		v.end(StateRevoked, c.Now, "revoked by a rollback")

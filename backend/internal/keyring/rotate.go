@@ -15,11 +15,11 @@ import (
 // RotateOptions are the options of one rotation, with the role's defaults
 // filled in.
 type RotateOptions struct {
-	// Overlap is how long the former version stays accepted, unless its own age ends it before.
-	// The role may extend that until the version has drained. With 0 the former version ends at
+	// Overlap is how long the previous version stays accepted, unless its own age ends it before.
+	// The role may extend that until the version has drained. With 0 the previous version ends at
 	// once, drained or not.
 	Overlap time.Duration
-	// OverlapScopes, if not nil, limit the former version at once.
+	// OverlapScopes, if not nil, limit the previous version at once.
 	OverlapScopes []string
 	// ActivationDelay is how long the new version is pending before it becomes active. With 0
 	// it is active at once.
@@ -63,7 +63,7 @@ func Create(k Key, c Cause, p Policy, m Material, secondary ...Material) *Key {
 	return n
 }
 
-// Rotate makes m the next version. Without a delay it becomes active, and the former one is
+// Rotate makes m the next version. Without a delay it becomes active, and the previous one is
 // retiring: accepted for the overlap, or with p.ExtendUntilDrained until it has drained, for
 // p.MaxOverlap at most, and never past its own age. With a delay the new version is pending
 // until the delay is over. The delay does not count for a key without an active version, which
@@ -152,7 +152,7 @@ func promotion(now time.Time, delay, overlap time.Duration, active Version) time
 	return clock.NoLater(at, active.ExpireTime.Add(-min(max(overlap, ExpiryLead), left/2)))
 }
 
-// Promote makes the pending version active now. The overlap of the former one counts from now.
+// Promote makes the pending version active now. The overlap of the previous one counts from now.
 // version is the number of the pending version, or 0.
 func (k *Key) Promote(c Cause, p Policy, version int) (*Key, error) {
 	n, c, _ := k.beginTransition(c)
@@ -208,7 +208,7 @@ func (k *Key) append(c Cause, m Material) int {
 	return number
 }
 
-// makeActive makes the version with this number the active one, which supersedes the former one,
+// makeActive makes the version with this number the active one, which supersedes the previous one,
 // and an offered one that is pending.
 // It also supersedes those that were imported in addition to it, unless it is such a version itself:
 // after a rollback, the others still await the first rotation.
