@@ -34,11 +34,11 @@ func (b *Backend) findPasted(ctx context.Context, c *call, pasted string) (k *ke
 // Each caller may cause only a limited number of reads that find nothing. A read that finds a
 // key does not count: after a start every key is read once.
 func (b *Backend) find(ctx context.Context, c *call, presented string, digest token.Digest) (*keyring.Key, record.Code, error) {
-	var k *keyring.Key
+	var cached *keyring.Key
 	parsed, malformed := token.Parse(presented)
 	if malformed == nil {
-		if k = c.store.CachedKey(parsed.KeyID); k != nil && k.Holds(digest) {
-			return k, "", nil // as nearly always
+		if cached = c.store.CachedKey(parsed.KeyID); cached != nil && cached.Holds(digest) {
+			return cached, "", nil // as nearly always
 		}
 	}
 	imports, err := c.store.HasImports(ctx)
@@ -46,36 +46,45 @@ func (b *Backend) find(ctx context.Context, c *call, presented string, digest to
 		return nil, "", err
 	}
 	imports = imports && token.ImportableForm(presented) == nil
-	code, counted := record.CodeMalformed, false // a token that is not found counts once, however often it is looked up
-	if malformed != nil && imports && c.guess != nil {
+	switch {
+	case malformed == nil:
+		return b.findByID(ctx, c, parsed.KeyID, digest, cached, imports)
+	case !imports:
+		return nil, record.CodeMalformed, nil
+	case c.guess != nil:
 		if err := c.guess(); err != nil {
 			return nil, "", err
 		}
-		counted = true
 	}
-	if malformed == nil {
-		code = record.CodeNotFound
-		if k == nil && imports {
-			if imported := c.store.CachedImport(digest); imported != nil {
-				return imported, "", nil
-			}
+	k, err := b.readImport(ctx, c, digest, c.guess != nil)
+	return k, record.CodeNotFound, err
+}
+
+// findByID is find for a token of this engine's form that k, the cached key with its id, does not hold.
+// k may be nil. imports says that the token may be an import.
+func (b *Backend) findByID(ctx context.Context, c *call, id string, digest token.Digest, k *keyring.Key, imports bool) (*keyring.Key, record.Code, error) {
+	var err error
+	counted := false // a token that is not found counts once, however often it is looked up
+	if k == nil && imports {
+		if imported := c.store.CachedImport(digest); imported != nil {
+			return imported, "", nil
 		}
-		if k == nil {
-			if k, counted, err = b.readUnknownID(ctx, c, parsed.KeyID); err != nil {
-				return nil, "", err
-			}
-			if k != nil && k.Holds(digest) {
-				return k, "", nil
-			}
+	}
+	if k == nil {
+		if k, counted, err = b.readUnknownID(ctx, c, id); err != nil {
+			return nil, "", err
 		}
-		if k != nil && k.Deleted.IsZero() && !c.silent {
-			now := b.clock.Now()
-			c.useEvents.wrongSecret(now, k.ID)
-			c.noteRefused(k, refusals.Refusal{Code: record.CodeNotFound, Count: 1, Last: now})
+		if k != nil && k.Holds(digest) {
+			return k, "", nil
 		}
+	}
+	if k != nil && k.Deleted.IsZero() && !c.silent {
+		now := b.clock.Now()
+		c.useEvents.wrongSecret(now, k.ID)
+		c.noteRefused(k, refusals.Refusal{Code: record.CodeNotFound, Count: 1, Last: now})
 	}
 	if !imports {
-		return nil, code, nil
+		return nil, record.CodeNotFound, nil
 	}
 	k, err = b.readImport(ctx, c, digest, counted)
 	return k, record.CodeNotFound, err
