@@ -109,7 +109,8 @@ func newBackend(ctx context.Context, conf *logical.BackendConfig, c clock.Clock,
 		return nil, errors.New("the engine needs a configuration")
 	}
 	counts := metrics.New(c, version.Version, version.Commit)
-	b := &Backend{clock: c, rand: random, site: os.Getenv(siteVariable), pause: sleep, unknownKeys: newUnknownKeyLimiter(c, missRate, missBurst), metrics: counts, count: counts.Count}
+	b := &Backend{clock: c, rand: random, site: os.Getenv(siteVariable), pause: sleep, unknownKeys: newUnknownKeyLimiter(c, missRate, missBurst),
+		metrics: counts, count: counts.Count}
 	b.guesses = newUnknownKeyLimiter(c, guessRate, guessBurst)
 	b.Backend = &framework.Backend{
 		Help:           strings.TrimSpace(backendHelp),

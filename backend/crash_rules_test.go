@@ -114,7 +114,8 @@ func (w *cutWorld) rules(sc cut) {
 			if path := fmt.Sprintf("dueh/%06d", k.DueMinute/60); len(w.memory.Paths("dueh/")) > 0 && slices.Contains(w.memory.Paths("dueh/"), path) {
 				w.entry(path, &bits)
 			}
-			if !slices.Contains(w.memory.Paths(fmt.Sprintf("due/%08d/", k.DueMinute)), fmt.Sprintf("due/%08d/%s", k.DueMinute, k.ID)) || bits&(1<<(k.DueMinute%60)) == 0 {
+			if !slices.Contains(w.memory.Paths(fmt.Sprintf("due/%08d/", k.DueMinute)), fmt.Sprintf("due/%08d/%s", k.DueMinute, k.ID)) ||
+				bits&(1<<(k.DueMinute%60)) == 0 {
 				t.Errorf("%s is not filed in its minute, %d", k.Label(), k.DueMinute)
 			}
 		}

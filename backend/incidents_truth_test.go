@@ -50,7 +50,8 @@ func TestASecondIncidentWaitsForTheSameOverlap(t *testing.T) {
 			t.Errorf("%s: the second incident is %v", name, two)
 		}
 		for _, id := range []string{"one", "two"} {
-			if why, end := evidenceOfItem(t, m.read("incidents/"+id), "ended"), clock.Stamp(m.clock.Now().Add(5*time.Minute)); !strings.Contains(why, "accepted until "+end) {
+			if why, end := evidenceOfItem(t, m.read("incidents/"+id), "ended"),
+				clock.Stamp(m.clock.Now().Add(5*time.Minute)); !strings.Contains(why, "accepted until "+end) {
 				t.Errorf("%s: the incident %s says %q, and the version ends at %s", name, id, why, end)
 			}
 		}

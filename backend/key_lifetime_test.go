@@ -54,7 +54,8 @@ func TestADisabledRoleSaysByWhomAndWhy(t *testing.T) {
 	m.role(nil)
 	m.write("roles/r", object{"enabled": false, "reason": "the log was public"})
 	m.wantWarning(m.request(logical.UpdateOperation, "roles/r", object{"overlap_period": "1h", "reason": "another one"}), "reason is not recorded")
-	if r := m.read("roles/r"); fmt.Sprint(r["disabled_by"], r["disabled_time"], r["disabled_reason"]) != fmt.Sprint(m.display, clock.Stamp(epoch), "the log was public") {
+	if r := m.read("roles/r"); fmt.Sprint(r["disabled_by"], r["disabled_time"], r["disabled_reason"]) != fmt.Sprint(m.display, clock.Stamp(epoch),
+		"the log was public") {
 		t.Errorf("the disabled role is %v", r)
 	}
 	m.write("roles/r", object{"enabled": true})

@@ -16,7 +16,8 @@ import (
 // applyTransition changes the key that the path names with do, and answers which version the change was
 // about; see changeOf. If Vault repeats the request because its answer was lost, nothing changes
 // again, and the answer is the same.
-func (b *Backend) applyTransition(ctx context.Context, c *call, do func(*keyring.Key, *role.Role, keyring.Cause) (*keyring.Key, error)) (*logical.Response, error) {
+func (b *Backend) applyTransition(ctx context.Context, c *call,
+	do func(*keyring.Key, *role.Role, keyring.Cause) (*keyring.Key, error)) (*logical.Response, error) {
 	k, err := c.key(ctx)
 	if err != nil {
 		return nil, err

@@ -183,7 +183,8 @@ func (x *modelMachine) checkRecorded(name string, k *refKey) {
 		x.Fatalf("%s: %v", name, err)
 	}
 	if stored.Recorded.Before(k.recorded) && x.now().Before(k.recorded) || stored.Recorded.After(x.latest) {
-		x.Fatalf("%s was last changed at %s, the model says %s, and the clock has shown %s at most", name, clock.Stamp(stored.Recorded), clock.Stamp(k.recorded), clock.Stamp(x.latest))
+		x.Fatalf("%s was last changed at %s, the model says %s, and the clock has shown %s at most", name, clock.Stamp(stored.Recorded),
+			clock.Stamp(k.recorded), clock.Stamp(x.latest))
 	}
 	k.recorded = stored.Recorded
 }

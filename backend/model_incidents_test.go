@@ -231,7 +231,8 @@ func (x *modelMachine) closeIncident(id string) {
 	i.left = x.ref.failed(i)
 	i.closed = a.status == http.StatusOK
 	if early := x.now().Before(i.ends) && x.ref.accepts(x.now(), i); early == i.closed && !x.ref.stretched { // else somebody has extended an overlap
-		x.Fatalf("at %s the incident %s, whose last overlap ends at %s, is closed: %t; it is answered %v, and has the checklist %v", clock.Stamp(x.now()), id, clock.Stamp(i.ends), i.closed, a, x.m.read("incidents/" + id)["checklist"])
+		x.Fatalf("at %s the incident %s, whose last overlap ends at %s, is closed: %t; it is answered %v, and has the checklist %v", clock.Stamp(x.now()),
+			id, clock.Stamp(i.ends), i.closed, a, x.m.read("incidents/" + id)["checklist"])
 	}
 }
 

@@ -194,7 +194,8 @@ func (x *modelMachine) putOff(name string, k *refKey, stored object, r refRole) 
 		if at := moment(x, shown["promote_time"]); at.Equal(wholeSeconds(later)) && !at.Equal(wholeSeconds(v.promoteAt)) && v.handover && !r.claimable {
 			v.promoteAt = later
 		} else if !at.Equal(wholeSeconds(v.promoteAt)) {
-			x.Fatalf("at %s version %d of %s is to be promoted at %s, the model says %s", clock.Stamp(x.now()), v.number, name, clock.Stamp(at), clock.Stamp(v.promoteAt))
+			x.Fatalf("at %s version %d of %s is to be promoted at %s, the model says %s", clock.Stamp(x.now()), v.number, name, clock.Stamp(at),
+				clock.Stamp(v.promoteAt))
 		}
 	}
 }

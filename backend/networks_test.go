@@ -73,7 +73,8 @@ func TestUsageNamesTheNetworksOfClients(t *testing.T) {
 		for name, value := range more {
 			entry[name] = value
 		}
-		return m.write("usage", object{"verifier": "edge", "boot": "b", "sequence": sequence, "reported_through": clock.Stamp(m.clock.Now()), "entries": []any{entry}})
+		return m.write("usage", object{"verifier": "edge", "boot": "b", "sequence": sequence, "reported_through": clock.Stamp(m.clock.Now()),
+			"entries": []any{entry}})
 	}
 	report(object{"networks": []any{"203.0.113.0/24", "2001:db8:2::/48"}, "networks_complete": true})
 	m.wantNetworks("other", "us", true, "203.0.113.0/24", "2001:db8:2::/48")

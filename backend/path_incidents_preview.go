@@ -86,7 +86,8 @@ func (c *call) previewKey(ctx context.Context, i *incident.Incident, t incident.
 		return v.StateAt(k.Now(now)) == keyring.StateCompromised
 	})
 	row := &response.Affected{
-		Name: k.NameOrID(), KeyID: k.ID, Versions: leaked, Successor: m.Version > 0 && m.NoSuccessor == "", NoSuccessor: m.NoSuccessor, Reach: reachOf(after, t, leaked, m),
+		Name: k.NameOrID(), KeyID: k.ID, Versions: leaked, Successor: m.Version > 0 && m.NoSuccessor == "", NoSuccessor: m.NoSuccessor,
+		Reach: reachOf(after, t, leaked, m),
 	}
 	if len(leaked) == 0 && !row.Successor && row.NoSuccessor == "" {
 		return nil, nil

@@ -97,7 +97,8 @@ func (c *call) move(ctx context.Context, k *keyring.Key, from, to *role.Role, no
 		c.warn(fmt.Sprintf("the current API key stays stored and readable until it is replaced, although role %q is not retrievable", to.Name))
 	}
 	if !active.ExpireTime.IsZero() && !to.Schedule().Automatic() {
-		c.warn(fmt.Sprintf("version %d still ends at %s, and role %q has no automatic rotation: rotate the key before then", active.Number, clock.Stamp(active.ExpireTime), to.Name))
+		c.warn(fmt.Sprintf("version %d still ends at %s, and role %q has no automatic rotation: rotate the key before then", active.Number,
+			clock.Stamp(active.ExpireTime), to.Name))
 	}
 	if !to.NeedsClaims() {
 		return nil

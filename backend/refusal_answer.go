@@ -18,7 +18,8 @@ import (
 // remedyOf returns what helps a client.
 func remedyOf(a refusals.Advice) response.Remedy {
 	return response.Remedy{
-		Help: string(a.Help), Period: seconds(a.Period), Incident: incident.IDOf(a.IncidentUID), Attention: string(a.Attention), Cause: string(a.Cause), CodeSent: a.Sent,
+		Help: string(a.Help), Period: seconds(a.Period), Incident: incident.IDOf(a.IncidentUID), Attention: string(a.Attention), Cause: string(a.Cause),
+		CodeSent: a.Sent,
 	}
 }
 

@@ -124,7 +124,8 @@ func TestARotationWithoutOverlapLocksTheHolderOut(t *testing.T) {
 	third := m.rotate("acme", object{fieldOverlapPeriod: 0})
 	m.wantCodes("RETIRED RETIRED VALID", first, second, third)
 	for _, old := range []string{first, second} {
-		if a := m.held(rotateSelfPattern, old, "192.0.2.7", ""); a.status != http.StatusBadRequest || !strings.HasSuffix(a.errText, "it ended at "+clock.Stamp(m.clock.Now())) {
+		if a := m.held(rotateSelfPattern, old, "192.0.2.7", ""); a.status != http.StatusBadRequest ||
+			!strings.HasSuffix(a.errText, "it ended at "+clock.Stamp(m.clock.Now())) {
 			t.Errorf("an old key is answered %s", a)
 		}
 	}

@@ -469,7 +469,7 @@ func (c *cacheFile) feedLine(f *feedState, boot string) *feedLine {
 	c.v.noteSuspension()
 	now := c.v.now()
 	return &feedLine{
-		Boot: boot, feedPosition: feedPosition{f.epoch, f.seq}, Vault: vaultTime(f.read), Sent: time.Duration(now - f.sent), Received: time.Duration(now - f.received),
-		Left: time.Duration(f.good - now), MaxStale: c.v.config.MaxStale, Written: c.v.machine(),
+		Boot: boot, feedPosition: feedPosition{f.epoch, f.seq}, Vault: vaultTime(f.read), Sent: time.Duration(now - f.sent),
+		Received: time.Duration(now - f.received), Left: time.Duration(f.good - now), MaxStale: c.v.config.MaxStale, Written: c.v.machine(),
 	}
 }

@@ -203,7 +203,8 @@ func (i *Incident) edge(now time.Time, verifiers []Verifier) (bool, string) {
 		}
 	}
 	if len(behind) > 0 && !i.edgeHasPassed() {
-		return false, fmt.Sprintf("%d of %s may still accept an old key: %s at the latest", len(behind), phrase.Plural(len(verifiers), "verifier"), phrase.Few(behind, maxNamed, len(behind)))
+		return false, fmt.Sprintf("%d of %s may still accept an old key: %s at the latest", len(behind), phrase.Plural(len(verifiers), "verifier"),
+			phrase.Few(behind, maxNamed, len(behind)))
 	}
 	switch len(verifiers) {
 	case 0:

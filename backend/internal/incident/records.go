@@ -48,7 +48,8 @@ type record struct {
 
 // NewRecords returns the incidents that s keeps. It touches no storage.
 func NewRecords(s *store.Store) *Records {
-	return &Records{store: s, open: s.Incidents(), closed: s.ClosedIncidents(), parts: s.IncidentParts(), records: map[string]*record{}, live: liveIncidents{byUID: map[string]*liveIncident{}}}
+	return &Records{store: s, open: s.Incidents(), closed: s.ClosedIncidents(), parts: s.IncidentParts(), records: map[string]*record{},
+		live: liveIncidents{byUID: map[string]*liveIncident{}}}
 }
 
 // with calls do with the record of an incident that is not closed, under its lock. The error is

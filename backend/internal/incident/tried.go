@@ -67,7 +67,8 @@ func (r *Records) Extended(ctx context.Context, k *keyring.Key, v *keyring.Versi
 				return ErrNone
 			}
 			i.Work.Ends = clock.Later(i.Work.Ends, v.AcceptedUntil)
-			i.Timeline.Add(r.store.Now(), c.Actor, fmt.Sprintf("extended the leaked version %d of %s, to be accepted until %s", v.Number, k.NameOrID(), clock.Stamp(v.AcceptedUntil)))
+			i.Timeline.Add(r.store.Now(), c.Actor, fmt.Sprintf("extended the leaked version %d of %s, to be accepted until %s", v.Number, k.NameOrID(),
+				clock.Stamp(v.AcceptedUntil)))
 			return nil
 		})
 		if errors.Is(err, ErrNone) {

@@ -149,7 +149,8 @@ func (kp *Keeper) replaceUnclaimed(ctx context.Context, before, after *keyring.K
 // version does not wait: the promotion then ends no version that a client has.
 func (kp *Keeper) holdPromotion(ctx context.Context, k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
 	pending, ok := k.Pending()
-	if _, active := k.Active(); !ok || !active || len(pending.SealedForClaim) == 0 || pending.PromoteAt.After(cause.Now) || k.ClosedBy(cause.Now, r.Policy()) != nil {
+	if _, active := k.Active(); !ok || !active || len(pending.SealedForClaim) == 0 || pending.PromoteAt.After(cause.Now) ||
+		k.ClosedBy(cause.Now, r.Policy()) != nil {
 		return k, nil
 	}
 	_, why, err := kp.claimable(ctx, k)

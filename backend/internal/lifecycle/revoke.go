@@ -14,7 +14,8 @@ import (
 // same commit makes another one active: the pending one if its client can get it, or else a new
 // one. The token is returned, unless only a claim hands it over. changed is false if the versions had
 // ended before. Result.Retired has their numbers, also of those that the key has forgotten since.
-func (kp *Keeper) Revoke(ctx context.Context, id string, o keyring.RevokeOptions, successor bool, cause keyring.Cause) (result *Result, changed bool, err error) {
+func (kp *Keeper) Revoke(ctx context.Context, id string, o keyring.RevokeOptions, successor bool,
+	cause keyring.Cause) (result *Result, changed bool, err error) {
 	var minted string
 	var unreadable error // it must not keep a leaked version from being ended
 	_, after, r, err := kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (next *keyring.Key, err error) {

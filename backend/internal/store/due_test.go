@@ -566,7 +566,8 @@ func TestAKeyFiledForLongAfterItIsDueIsReported(t *testing.T) {
 	if id := <-w.store.Reindex.Items(); id != "far" {
 		t.Errorf("%q is to be filed again", id)
 	}
-	if !w.store.IndexedTooLate(far.DueMinute, minutes(24*60)) || w.store.IndexedTooLate(far.DueMinute, minutes(365*24*60)) || w.store.IndexedTooLate(far.DueMinute, time.Time{}) {
+	if !w.store.IndexedTooLate(far.DueMinute, minutes(24*60)) || w.store.IndexedTooLate(far.DueMinute, minutes(365*24*60)) ||
+		w.store.IndexedTooLate(far.DueMinute, time.Time{}) {
 		t.Error("the key is misfiled if it is due tomorrow, and only then")
 	}
 }

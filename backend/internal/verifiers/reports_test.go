@@ -229,7 +229,8 @@ func TestAVerifierThatIsHeardDelaysDrainedUntilItReports(t *testing.T) {
 	if got, fresh := r.Heard(from("c|edge", ""), 10*time.Minute, at(5*time.Minute)); got != edge || fresh {
 		t.Errorf("it belongs to %+v, new %v", got, fresh)
 	}
-	want := verifiers.Verifier{Run: edge, LastSeen: at(5 * time.Minute), HeardUntil: at(5 * time.Minute), ReportedThrough: at(2 * time.Minute), MaxStale: 10 * time.Minute}
+	want := verifiers.Verifier{Run: edge, LastSeen: at(5 * time.Minute), HeardUntil: at(5 * time.Minute), ReportedThrough: at(2 * time.Minute),
+		MaxStale: 10 * time.Minute}
 	if got := r.Verifiers(at(5 * time.Minute)); len(got) != 1 || got[0] != want {
 		t.Errorf("known are %+v", got)
 	}
