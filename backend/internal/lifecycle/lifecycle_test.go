@@ -297,7 +297,7 @@ func (w *world) check() {
 	w.t.Helper()
 	for _, id := range w.ids() {
 		k := w.stored(id)
-		if err := w.checkFiled(k); err != nil {
+		if err := w.checkIndexed(k); err != nil {
 			w.t.Error(err)
 		}
 		if !k.Deleted.IsZero() {
@@ -323,7 +323,7 @@ func (w *world) check() {
 }
 
 // checkIndexed checks that a key has its entry in the due index.
-func (w *world) checkFiled(k *keyring.Key) error {
+func (w *world) checkIndexed(k *keyring.Key) error {
 	if k.DueMinute == 0 {
 		return nil
 	}
