@@ -164,7 +164,7 @@ func (w *cutWorld) prepareDowngrade() (first []olderStep, probes map[string]olde
 	w.key("ops@acme.example", plain)
 	w.key("handed-over", plain)
 	probes["claim"] = olderStep{Op: logical.UpdateOperation, Path: claimPattern, Data: object{"code": w.handOver("handed-over", object{"ttl": "72h"})}}
-	w.cutIncident("late", storetest.Fault{At: 1, Only: puts("key/")})
+	w.cutIncident("late", storetest.Fault{At: 1, Rest: true, Only: puts("key/")})
 	probes["leaked"] = verify(text(w.t, w.read("static-creds/late-2")[fieldAPIKey]))
 	w.write("roles/zoned", object{"prefix": "tm_zoned", "rotation_schedule": "CRON_TZ=Europe/Berlin 0 12 * * *", "rotation_jitter": 0})
 	w.key("zoned", object{fieldRole: "zoned"})

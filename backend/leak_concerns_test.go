@@ -162,10 +162,10 @@ func TestNamesOfKeysCanBeQuotedEverywhere(t *testing.T) {
 	m := newMount(t)
 	m.role(nil)
 	m.key("acme", nil)
+	m.refused(http.StatusBadRequest, logical.UpdateOperation, "incidents/wide", object{"keys": "\ufffd\ufffda\x00c\x00m\x00e\x00", "mode": "end"}, "UTF-16")
 	m.write("incidents/log", object{"keys": `"acme"`, "mode": "replace"})
 	m.write("incidents/log", object{"keys": `"acme"`, "action": "note"})
 	m.write("roles/r/rotate", object{"keys": `"acme"`})
-	m.refused(http.StatusBadRequest, logical.UpdateOperation, "incidents/wide", object{"keys": "\ufffd\ufffda\x00c\x00m\x00e\x00", "mode": "end"}, "UTF-16")
 }
 
 // TestAnIncidentShowsWhatItReaches reads the preview, the undecided incident and the decided one, for a
