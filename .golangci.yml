@@ -129,6 +129,10 @@ linters:
       - linters: [gosec]
         text: G(101|107|115|204|301|302|304|306|404|702|703|704)
         path: _test\.go$|^e2e/|^scripts/
+      # Whoever runs a command names its files.
+      - linters: [gosec]
+        text: G703
+        path: ^cmd/
       - linters: [errcheck]
         text: type assertion
         path: _test\.go$

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 	"time"
-	_ "time/tzdata"
+	_ "time/tzdata" // for -timezone, on systems without zone files
 
 	"golang.org/x/text/encoding/htmlindex"
 
