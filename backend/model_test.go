@@ -206,4 +206,15 @@ func playModel(x *modelMachine) {
 	}
 	x.Repeat(actions)
 	x.Repeat(actions) // as long again
+	x.rehearseRestore()
+}
+
+// rehearseRestore checks that the state at the end of a play can be exported, that restore
+// can read the export, and that neither changes what the model sees.
+func (x *modelMachine) rehearseRestore() {
+	x.fault = nil
+	if export := x.m.write("inventory", nil)["keys"]; export != nil && len(list(x, export)) > 0 {
+		x.m.write(restorePattern, object{fieldBatchInput: export, fieldGiveBack: true, "dry_run": true})
+	}
+	x.check()
 }
