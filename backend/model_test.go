@@ -204,6 +204,7 @@ func playModel(x *modelMachine) {
 	} {
 		actions[name] = func(*rapid.T) { do() }
 	}
+	x.open()
 	x.Repeat(actions)
 	x.Repeat(actions) // as long again
 	x.rehearseRestore()
@@ -217,4 +218,26 @@ func (x *modelMachine) rehearseRestore() {
 		x.m.write(restorePattern, object{fieldBatchInput: export, fieldGiveBack: true, "dry_run": true})
 	}
 	x.check()
+}
+
+// open begins some plays with what chance alone reaches only once in hundreds: the rotation
+// of a leased key, and the claim of a key that the engine has made by itself and not stored.
+func (x *modelMachine) open() {
+	switch rapid.IntRange(0, 19).Draw(x.T, "opening") {
+	case 2:
+		x.lease()
+		x.rotateLease()
+		x.renewLease()
+	case 3:
+		for !x.ref.hook.claims("t") {
+			x.writeHook()
+		}
+		x.writeRole(logical.UpdateOperation, "t", 0)
+		x.m.clock.Advance(25 * time.Hour)
+		x.look()
+		x.calm += 25 * time.Hour
+		x.tick()
+		x.deliver()
+		x.redeem()
+	}
 }
