@@ -409,7 +409,6 @@ func TestAClaimThatNobodyRedeemsTakesItsKeyAlong(t *testing.T) {
 func TestARoleWhoseKeysNobodyCouldGetIsRefused(t *testing.T) {
 	t.Parallel()
 	m, b := newMount(t), newInbox(t)
-	m.engineNow().workers.bulk.Stop(clock.System().After) // it would write between what refused compares
 	refused := func() {
 		t.Helper()
 		m.refused(badStatus, logical.UpdateOperation, "roles/r", unkept(), "retrievable=false", "deliver=claim", "version.activated", `"r"`,

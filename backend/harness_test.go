@@ -110,11 +110,12 @@ func newMountOn(t tester, memory *storetest.Memory, storage logical.Storage, c *
 	return m
 }
 
-// quiet stops the background workers that write use events and deliver events. A test runs
-// them with tell when it needs them.
+// quiet stops the background workers that write use events, deliver events and run jobs, which
+// would race with the test. It runs them with tell and tick when it needs them.
 func (m *mount) quiet() {
 	if e := m.opened(); e != nil && e.writable {
 		e.stopTelling()
+		e.workers.bulk.Stop(clock.System().After)
 	}
 }
 
