@@ -38,6 +38,7 @@ func (s *Source) accepted(e *entry, at place, success bool) {
 func (s *Source) refused(e *entry) {
 	if s.current.Load() == e {
 		s.tellRefused(e)
+		s.flights.refused.Store(e) // a look that is under way may have read this key already
 		s.board(s.after(), true)
 	}
 }

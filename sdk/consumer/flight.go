@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
@@ -34,6 +35,8 @@ type flights struct {
 	running chan struct{} // closed when the look that is under way has ended; nil if there is none
 	err     error         // of the last one that ended
 	brought bool          // whether one has brought a key; only the running one uses this
+	// refused is a key that was refused since the last look began, to a request that does not wait.
+	refused atomic.Pointer[entry]
 
 	pause     time.Duration // after the last look that showed the same key
 	notBefore time.Time
@@ -77,6 +80,7 @@ func (s *Source) board(want uint64, hurried bool) (landed <-chan struct{}, pause
 func (s *Source) fly(running chan struct{}, hurried bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
+	s.flights.refused.Store(nil)
 	before := s.current.Load()
 	got, err := s.origin.Fetch(ctx)
 	if err == nil && !got.Key.IsZero() {
@@ -88,6 +92,9 @@ func (s *Source) fly(running chan struct{}, hurried bool) {
 
 	if s.landed(running, got, err, hurried && same) {
 		s.noteFetch(got.Key, first, err)
+	}
+	if e := s.flights.refused.Load(); e != nil && e == s.current.Load() {
+		s.board(s.after(), true)
 	}
 }
 

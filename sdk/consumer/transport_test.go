@@ -174,6 +174,26 @@ func TestABodyThatCannotBeSentAgainGetsItsAnswer(t *testing.T) {
 	}
 }
 
+func TestARefusalDuringAnOlderLookStartsAnother(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world, s *consumer.Source, api *http.Client) {
+		post(t, api, "first")
+		synctest.Wait()
+		w.see(func() { w.fetchTakes = func() time.Duration { return time.Second } })
+		go func() { _ = s.Refresh(t.Context()) }()
+		time.Sleep(1500 * time.Millisecond) // it has read version 1, and its answer is on the way
+		w.rotate(0)
+		resp, err := api.Post("https://api.test/", "", &closing{Reader: strings.NewReader("once")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = resp.Body.Close()
+		time.Sleep(time.Minute)
+		if v := s.Current().Version(); v != 2 || w.fetched() != 3 {
+			t.Errorf("after %d looks, the next request would be sent with version %d", w.fetched(), v)
+		}
+	})
+}
+
 type closing struct {
 	io.Reader
 	closed bool
