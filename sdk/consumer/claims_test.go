@@ -33,34 +33,43 @@ func claimsFile(client *vaultclient.Client, path string) *consumer.Claims {
 	return claims
 }
 
+// twoClaims returns an engine at which claim_1 and claim_2 bring these versions.
+func twoClaims() *fakeEngine {
+	return &fakeEngine{claims: map[string]string{"claim_1": claimAnswer(1), "claim_2": claimAnswer(2)}}
+}
+
+func redeem(t *testing.T, claims *consumer.Claims, code string, version int) {
+	t.Helper()
+	if key, err := claims.Redeem(t.Context(), code); err != nil || key.Version() != version || key.ID() != "Exam9leKey1d" {
+		t.Errorf("%v, %v", key, err)
+	}
+}
+
+// signed returns a message of a webhook.
+func signed(t *testing.T, id, secret, body string, at time.Time) *http.Request {
+	t.Helper()
+	signer, err := standardwebhooks.NewWebhook(secret)
+	must(t, err)
+	signature, err := signer.Sign(id, at, []byte(body))
+	must(t, err)
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", strings.NewReader(body))
+	r.Header = http.Header{"Webhook-Id": {id}, "Webhook-Timestamp": {fmt.Sprint(at.Unix())}, "Webhook-Signature": {signature}}
+	return r
+}
+
 func TestAClaimBringsTheKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		f := &fakeEngine{claims: map[string]string{"claim_1": claimAnswer(1), "claim_2": claimAnswer(2)}}
+		f := twoClaims()
 		claims := consumer.NewClaims(f.client(t, vaultclient.Anonymous{}))
 		s := w.source(func(c *consumer.Config) { c.Origin = claims })
 		run(t, s)
 		api := w.client(s)
-		go func() {
-			time.Sleep(3 * time.Second)
-			if _, err := claims.Redeem(t.Context(), "claim_1"); err != nil {
-				t.Error(err)
-			}
-		}()
-		if status := post(t, api, "x"); status != http.StatusOK {
-			t.Errorf("status %d", status)
-		}
+		time.AfterFunc(3*time.Second, func() { redeem(t, claims, "claim_1", 1) })
+		accepted(t, api)
 		w.rotate(0)
-		go func() {
-			time.Sleep(3 * time.Second) // the webhook needs some time
-			key, err := claims.Redeem(t.Context(), "claim_2")
-			if err != nil || key.Version() != 2 || key.ID() != "Exam9leKey1d" {
-				t.Errorf("%v, %v", key, err)
-			}
-		}()
-		if status := post(t, api, "x"); status != http.StatusOK {
-			t.Errorf("status %d", status)
-		}
+		time.AfterFunc(3*time.Second, func() { redeem(t, claims, "claim_2", 2) }) // the webhook needs some time
+		accepted(t, api)
 		for _, request := range f.requests {
 			if !strings.HasPrefix(request, "PUT /v1/apikeys/claim ") {
 				t.Errorf("a client without a token sends %s", request)
@@ -81,11 +90,9 @@ func TestAClaimBringsTheKey(t *testing.T) {
 func TestClaimsBeforeTheSourceAndAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		f := &fakeEngine{claims: map[string]string{"claim_1": claimAnswer(1)}}
+		f := twoClaims()
 		claims := consumer.NewClaims(f.client(t, vaultclient.Anonymous{}))
-		if _, err := claims.Redeem(t.Context(), "claim_1"); err != nil {
-			t.Fatal(err)
-		}
+		redeem(t, claims, "claim_1", 1)
 		var stored consumer.Key
 		s := w.source(func(c *consumer.Config) {
 			c.Origin = claims
@@ -101,9 +108,8 @@ func TestClaimsBeforeTheSourceAndAfterARestart(t *testing.T) {
 		}
 		synctest.Wait()
 		var log bytes.Buffer
-		s = w.source(func(c *consumer.Config) {
+		s = w.source(logTo(&log), func(c *consumer.Config) {
 			c.Origin, c.Initial = consumer.NewClaims(f.client(t, vaultclient.Anonymous{})), stored
-			c.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		})
 		run(t, s)
 		time.Sleep(time.Hour)
@@ -119,7 +125,7 @@ func TestClaimsBeforeTheSourceAndAfterARestart(t *testing.T) {
 func TestClaimsInAFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		f := &fakeEngine{claims: map[string]string{"claim_1": claimAnswer(1), "claim_2": claimAnswer(2)}}
+		f := twoClaims()
 		client := f.client(t, vaultclient.Anonymous{})
 		if _, err := claimsFile(client, t.TempDir()).Redeem(t.Context(), "claim_1"); err == nil || len(f.requests) > 0 {
 			t.Errorf("a folder as the file: %v, %s", err, f.requests)
@@ -128,9 +134,7 @@ func TestClaimsInAFile(t *testing.T) {
 		claims := claimsFile(client, path)
 		first := w.source(func(c *consumer.Config) { c.Origin = claims })
 		second := w.source(func(c *consumer.Config) { c.Origin = claims })
-		if _, err := claims.Redeem(t.Context(), "claim_1"); err != nil {
-			t.Fatal(err)
-		}
+		redeem(t, claims, "claim_1", 1)
 		if first.Current().Version() != 1 || second.Current().Version() != 1 {
 			t.Errorf("the sources have %v and %v", first.Current(), second.Current())
 		}
@@ -143,12 +147,8 @@ func TestClaimsInAFile(t *testing.T) {
 			t.Errorf("after a restart: %v, %v", key, err)
 		}
 		w.rotate(0)
-		if _, err := claims.Redeem(t.Context(), "claim_2"); err != nil {
-			t.Fatal(err)
-		}
-		if status := post(t, w.client(other), "x"); status != http.StatusOK {
-			t.Errorf("another program, after a rotation: status %d", status)
-		}
+		redeem(t, claims, "claim_2", 2)
+		accepted(t, w.client(other))
 	})
 }
 
@@ -156,7 +156,7 @@ func TestClaimsInAFile(t *testing.T) {
 func TestARedeemedKeyIsKeptIfTheEngineDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const secret, body = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", `{"data":{"claim_code":"claim_1"}}`
-		f := &fakeEngine{claims: map[string]string{"claim_1": claimAnswer(1)}}
+		f := twoClaims()
 		slow := roundTrip(func(r *http.Request) (*http.Response, error) {
 			answer, err := f.RoundTrip(r)
 			if pass(r.Context(), 2*time.Second) != nil {
@@ -165,24 +165,13 @@ func TestARedeemedKeyIsKeptIfTheEngineDoesNotWait(t *testing.T) {
 			return answer, err
 		})
 		client, err := vaultclient.New(vaultclient.Config{Address: "http://vault.test:8200", Auth: vaultclient.Anonymous{}, Transport: slow})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		claims := consumer.NewClaims(client)
 		h, err := claims.Handler(nil, secret)
-		signer, bad := standardwebhooks.NewWebhook(secret)
-		if err = errors.Join(err, bad); err != nil {
-			t.Fatal(err)
-		}
-		signature, err := signer.Sign("m1", time.Now(), []byte(body))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", strings.NewReader(body))
-		r.Header = http.Header{"Webhook-Id": {"m1"}, "Webhook-Timestamp": {fmt.Sprint(time.Now().Unix())}, "Webhook-Signature": {signature}}
-		h.ServeHTTP(httptest.NewRecorder(), r)
+		h.ServeHTTP(httptest.NewRecorder(), signed(t, "m1", secret, body, time.Now()).WithContext(ctx))
 		if s, err := consumer.New(consumer.Config{Origin: claims}); err != nil || s.Current().Version() != 1 {
 			t.Errorf("%v, %v", s.Current(), err)
 		}
@@ -191,45 +180,27 @@ func TestARedeemedKeyIsKeptIfTheEngineDoesNotWait(t *testing.T) {
 
 func TestTheHandlerRedeemsWhatIsSigned(t *testing.T) {
 	const secret, other = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
-	f := &fakeEngine{claims: map[string]string{"claim_1": claimAnswer(1), "claim_2": claimAnswer(2)}}
+	f := twoClaims()
 	path := filepath.Join(t.TempDir(), "key.json")
 	claims := claimsFile(f.client(t, vaultclient.Anonymous{}), path)
 	var log bytes.Buffer
 	h, err := claims.Handler(slog.New(slog.NewTextHandler(&log, nil)), secret)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	send := func(id, secret, body string, at time.Time) int {
 		t.Helper()
-		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", strings.NewReader(body))
-		signer, err := standardwebhooks.NewWebhook(secret)
-		if err != nil {
-			t.Fatal(err)
-		}
-		signature, err := signer.Sign(id, at, []byte(body))
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.Header.Set("webhook-id", id)
-		r.Header.Set("webhook-timestamp", fmt.Sprint(at.Unix()))
-		r.Header.Set("webhook-signature", signature)
 		w := httptest.NewRecorder()
-		h.ServeHTTP(w, r)
+		h.ServeHTTP(w, signed(t, id, secret, body, at))
 		return w.Code
 	}
 	message := func(code string) string {
 		return `{"type":"version.activated","timestamp":"2026-01-01T12:00:00Z","data":{"key_id":"Exam9leKey1d","claim_code":"` + code + `"}}`
 	}
 	now := time.Now()
-	if err := os.Mkdir(path, 0o700); err != nil { // no key can be stored there
-		t.Fatal(err)
-	}
+	must(t, os.Mkdir(path, 0o700)) // no key can be stored there
 	if got := send("m1", secret, message("claim_1"), now); got != 503 || len(f.requests) > 0 {
 		t.Errorf("no room for the key: status %d, %d requests", got, len(f.requests))
 	}
-	if err := os.Remove(path); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(path))
 	for _, step := range []struct {
 		name, id, secret, body string
 		at                     time.Time
@@ -259,9 +230,8 @@ func TestTheHandlerRedeemsWhatIsSigned(t *testing.T) {
 		}
 	}
 	// Another program with the same file gets a message that the first one has handled.
-	if h, err = claimsFile(f.client(t, vaultclient.Anonymous{}), path).Handler(nil, secret); err != nil {
-		t.Fatal(err)
-	}
+	h, err = claimsFile(f.client(t, vaultclient.Anonymous{}), path).Handler(nil, secret)
+	must(t, err)
 	f.requests = nil
 	if got := send("m2", secret, message("claim_2"), now); got != 204 || len(f.requests) > 0 {
 		t.Errorf("delivered to another program: status %d, %s", got, f.requests)

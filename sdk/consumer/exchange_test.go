@@ -40,12 +40,8 @@ func (p *provider) RoundTrip(r *http.Request) (*http.Response, error) {
 func writeKept(t *testing.T, path string, fields map[string]any) {
 	t.Helper()
 	text, err := json.Marshal(fields)
-	if err == nil {
-		err = os.WriteFile(path, text, 0o600)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	render(t, path, string(text))
 }
 
 // TestAProgramThatEndsAfterOneRequestHasTheNextKey: a job has no time to look for it later.
@@ -56,19 +52,10 @@ func TestAProgramThatEndsAfterOneRequestHasTheNextKey(t *testing.T) {
 		p := &provider{}
 		claims := consumer.ClaimsFile(path)
 		claims.Base = p
-		source, err := consumer.New(consumer.Config{Origin: claims})
-		if err != nil {
-			t.Fatal(err)
-		}
-		transport, err := consumer.NewTransport(source, consumer.TransportConfig{Hosts: []string{"api.test"}, Base: p})
-		if err != nil {
-			t.Fatal(err)
-		}
-		resp, err := (&http.Client{Transport: transport, Timeout: time.Minute}).Get("https://api.test/")
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = resp.Body.Close()
+		api := newClient(t, newSource(t, consumer.Config{Origin: claims}), consumer.TransportConfig{Hosts: []string{"api.test"}, Base: p})
+		api.Timeout = time.Minute
+		_, err := get(t.Context(), api, "https://api.test/")
+		must(t, err)
 		var kept map[string]any
 		text, _ := os.ReadFile(path)
 		if err := json.Unmarshal(text, &kept); err != nil || kept["api_key"] != at(2) || kept["former"] != at(1) || fmt.Sprint(kept["messages"]) != "[m1]" {

@@ -3,6 +3,7 @@
 package consumer_test
 
 import (
+	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -69,9 +70,7 @@ func TestAFileIsFollowed(t *testing.T) {
 		time.Sleep(time.Minute) // nothing is rendered yet
 		render(t, file, `{"api_key":"`+at(1)+`","version":1}`)
 		api := w.client(s)
-		if status := post(t, api, "x"); status != http.StatusOK {
-			t.Errorf("status %d", status)
-		}
+		accepted(t, api)
 		// After a rotation with an overlap, the source finds the new key by itself.
 		w.rotate(time.Minute)
 		render(t, file, at(2))
@@ -81,19 +80,12 @@ func TestAFileIsFollowed(t *testing.T) {
 		}
 		// Without an overlap, the request waits for the file.
 		w.rotate(0)
-		go func() {
-			time.Sleep(3 * time.Second)
-			render(t, file, `{"api_key":"`+at(3)+`","version":3}`)
-		}()
-		if status := post(t, api, "x"); status != http.StatusOK {
-			t.Errorf("status %d", status)
-		}
+		time.AfterFunc(3*time.Second, func() { render(t, file, `{"api_key":"`+at(3)+`","version":3}`) })
+		accepted(t, api)
 		// If the file is damaged or missing, the last key is still used.
 		render(t, file, "")
 		time.Sleep(5 * time.Second)
-		if err := os.Remove(file); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Remove(file))
 		time.Sleep(5 * time.Second)
 		if status := post(t, api, "x"); status != http.StatusOK || s.Err() == nil {
 			t.Errorf("status %d, %v", status, s.Err())
@@ -108,10 +100,7 @@ func TestAFileIsFollowed(t *testing.T) {
 // render replaces a file in one step, as Vault Agent does.
 func render(t testing.TB, file, content string) {
 	t.Helper()
-	if err := os.WriteFile(file+".new", []byte(content), 0o600); err != nil {
-		t.Error(err)
-	}
-	if err := os.Rename(file+".new", file); err != nil {
+	if err := errors.Join(os.WriteFile(file+".new", []byte(content), 0o600), os.Rename(file+".new", file)); err != nil {
 		t.Error(err)
 	}
 }

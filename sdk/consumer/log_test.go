@@ -6,9 +6,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"log/slog"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -25,13 +23,11 @@ func TestTheLogTellsTheLifeOfAClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		var log bytes.Buffer
-		s := w.source(func(c *consumer.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+		s := w.source(logTo(&log))
 		api := w.client(s)
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
-		origin := func(err error) func() {
-			return func() { w.see(func() { w.fetchErr = err }) }
-		}
+		origin := func(err error) func() { return func() { w.fails(err) } }
 		for _, step := range []struct {
 			name string
 			do   func()
@@ -47,7 +43,7 @@ func TestTheLogTellsTheLifeOfAClient(t *testing.T) {
 			{"Vault is back", origin(nil), []string{"level=INFO", "got the API key again", "key.version=1"}},
 			{"the key rotates", func() { w.rotate(24 * time.Hour) }, []string{"level=INFO", "another API key, and requests use it", "old.version=1", "new.version=2"}},
 			{"the key is revoked", func() {
-				w.see(func() { clear(w.accepted) })
+				w.revoke()
 				post(t, api, "x")
 			}, []string{"level=WARN", "a server answers 401, and no API key was found that it accepts", "host=api.test", "key.version=2"}},
 			{"other requests are refused, too", func() { postTo(t, api, "/other", "x") }, nil},
@@ -75,46 +71,17 @@ func TestTheLogTellsTheLifeOfAClient(t *testing.T) {
 	})
 }
 
-// TestTheFirstKeyFromTheOriginIsNotGotAgain, also if the program began with one that it had
-// stored.
-func TestTheFirstKeyFromTheOriginIsNotGotAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.fetchErr = errors.New("vault is sealed")
-		stored, err := consumer.NewKey(at(1), 1)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var log bytes.Buffer
-		s := w.source(func(c *consumer.Config) { c.Initial, c.Logger = stored, slog.New(slog.NewTextHandler(&log, nil)) })
-		run(t, s)
-		synctest.Wait()
-		w.see(func() { w.fetchErr = nil })
-		time.Sleep(time.Minute)
-		synctest.Wait()
-		if text := log.String(); !strings.Contains(text, "the last one stays in use") || !strings.Contains(text, "got the API key for the first time") || strings.Contains(text, "again") {
-			t.Errorf("the log: %s", text)
-		}
-	})
-}
-
 // TestTwoKeysThatAreRefusedDoNotFillTheLog: they follow each other with each request.
 func TestTwoKeysThatAreRefusedDoNotFillTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		file := filepath.Join(t.TempDir(), "keys")
-		if err := os.WriteFile(file, []byte("secret-of-version-8 secret-of-version-9"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		render(t, file, "secret-of-version-8 secret-of-version-9")
 		var log bytes.Buffer
-		s := w.source(func(c *consumer.Config) {
-			c.Origin, c.Logger = consumer.KeysFile(file), slog.New(slog.NewTextHandler(&log, nil))
-		})
+		s := w.source(logTo(&log), func(c *consumer.Config) { c.Origin = consumer.KeysFile(file) })
 		api := w.client(s)
 		for range 20 {
-			if status := post(t, api, "x"); status != http.StatusUnauthorized {
-				t.Errorf("status %d", status)
-			}
+			refused(t, api, "/orders")
 			time.Sleep(time.Minute)
 		}
 		text := log.String()
@@ -128,18 +95,12 @@ func TestTwoKeysThatAreRefusedDoNotFillTheLog(t *testing.T) {
 func TestTheLogSaysThatAClaimIsAwaited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		stored, err := consumer.NewKey("secret-of-version-0", 0)
-		if err != nil {
-			t.Fatal(err)
-		}
+		stored := newKey(t, "secret-of-version-0", 0)
 		var log bytes.Buffer
-		s := w.source(func(c *consumer.Config) {
+		s := w.source(logTo(&log), func(c *consumer.Config) {
 			c.Origin, c.Initial = consumer.NewClaims((&fakeEngine{}).client(t, vaultclient.Anonymous{})), stored
-			c.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		})
-		if status := post(t, w.client(s), "x"); status != http.StatusUnauthorized {
-			t.Errorf("status %d", status)
-		}
+		refused(t, w.client(s), "/orders")
 		if !strings.Contains(log.String(), "the next key comes with the next claim code") {
 			t.Errorf("the log: %s", log.String())
 		}

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/consumer"
@@ -32,13 +33,9 @@ func TestAKeyInThePlaceOfAnyArgumentIsToldNobody(t *testing.T) {
 			"Keys, base64": consumer.Keys(key[:8] + "/" + key[8:len(key)-20] + "+/=" + key[len(key)-20:]),
 			"Vault":        consumer.Vault(vault, key), "ClaimsFile": claimsFile(vault, key),
 		} {
-			c := consumer.Config{Origin: origin, Logger: slog.New(slog.NewTextHandler(&log, nil))}
-			source, err := consumer.New(c)
-			if err != nil {
-				t.Fatal(err)
-			}
+			source := newSource(t, consumer.Config{Origin: origin, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 			ctx, stop := context.WithTimeout(t.Context(), 300*time.Millisecond)
-			_, err = source.Key(ctx)
+			_, err := source.Key(ctx)
 			stop()
 			told(name, origin, err)
 			if confirmer, ok := origin.(consumer.Confirmer); ok {
@@ -60,9 +57,8 @@ func TestAKeyInThePlaceOfAnyArgumentIsToldNobody(t *testing.T) {
 			transport, err := consumer.NewTransport(source, consumer.TransportConfig{Hosts: []string{host}, SetKey: consumer.Header(key)})
 			told("Hosts "+host[len(key):], nil, err)
 			if err == nil {
-				resp, err := (&http.Client{Transport: transport}).Get("https://api.test")
+				_, err := get(t.Context(), &http.Client{Transport: transport}, "https://api.test")
 				if err == nil {
-					_ = resp.Body.Close()
 					t.Error("a host that is not in the list is sent a request")
 				}
 				told("Get "+host[len(key):], nil, err)
@@ -85,13 +81,11 @@ func TestAKeyInThePlaceOfAnyArgumentIsToldNobody(t *testing.T) {
 
 // TestAMissingVariableFailsAtOnce: nobody sets it while a request waits.
 func TestAMissingVariableFailsAtOnce(t *testing.T) {
-	source, err := consumer.New(consumer.Config{Origin: consumer.Keys("ACME_PRODUCTION_API_KEY")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	began := time.Now()
-	_, err = source.Key(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "$ACME_PRODUCTION_API_KEY is not set") || time.Since(began) > 3*time.Second {
-		t.Errorf("after %s: %v", time.Since(began), err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		_, err := newSource(t, consumer.Config{Origin: consumer.Keys("ACME_PRODUCTION_API_KEY")}).Key(t.Context())
+		if err == nil || !strings.Contains(err.Error(), "$ACME_PRODUCTION_API_KEY is not set") || time.Since(began) > 3*time.Second {
+			t.Errorf("after %s: %v", time.Since(began), err)
+		}
+	})
 }

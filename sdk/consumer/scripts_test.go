@@ -37,9 +37,7 @@ func TestScripts(t *testing.T) {
 	}
 	for _, name := range scripts {
 		script, err := os.ReadFile(filepath.Clean(name))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		t.Run(strings.TrimSuffix(filepath.Base(name), ".txt"), func(t *testing.T) {
 			if strings.Contains(string(script), "disk full") && os.Getenv(ownProcess) == "" {
 				command := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")

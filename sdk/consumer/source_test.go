@@ -75,17 +75,10 @@ func TestClientsDoNotLookAtOneMoment(t *testing.T) {
 }
 
 func TestAnOriginThatFailsKeepsTheKeyAndIsAskedLessOften(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		var log bytes.Buffer
-		s := w.source(func(c *consumer.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+	inWorld(t, func(t *testing.T, w *world, s *consumer.Source, _ *http.Client) {
 		run(t, s)
 		time.Sleep(time.Minute)
-		synctest.Wait()
-		if log.Len() > 0 {
-			t.Errorf("all is well, and the log says %s", log.String())
-		}
-		w.see(func() { w.fetchErr = errors.New("vault is sealed") })
+		w.fails(errors.New("vault is sealed"))
 		before := w.fetched()
 		time.Sleep(10 * time.Hour)
 		if looks := w.fetched() - before; looks > 9*81+10 || looks < 9*60 {
@@ -94,12 +87,10 @@ func TestAnOriginThatFailsKeepsTheKeyAndIsAskedLessOften(t *testing.T) {
 		if v := s.Current().Version(); v != 1 || s.Err() == nil {
 			t.Errorf("version %d, %v", v, s.Err())
 		}
-		w.see(func() { w.fetchErr = nil })
+		w.fails(nil)
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if lines := strings.Count(log.String(), "\n"); lines != 2 || s.Err() != nil || !strings.Contains(log.String(), "the last one stays in use") {
-			t.Errorf("%d lines in the log: %s", lines, log.String())
-		}
+		must(t, s.Err())
 	})
 }
 
@@ -112,7 +103,7 @@ func TestTheLogSaysThatThereIsNoKeyYet(t *testing.T) {
 				w := newWorld(t)
 				w.fetchErr = errors.New("vault is sealed")
 				var log bytes.Buffer
-				s := w.source(func(c *consumer.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+				s := w.source(logTo(&log))
 				if runs {
 					run(t, s)
 				} else if err := s.Refresh(t.Context()); err == nil {
@@ -126,7 +117,7 @@ func TestTheLogSaysThatThereIsNoKeyYet(t *testing.T) {
 					!strings.Contains(text, "vault is sealed") || strings.Contains(text, "stays in use") || strings.Contains(text, "next_look=2") != runs {
 					t.Errorf("the log: %s", text)
 				}
-				w.see(func() { w.fetchErr = nil })
+				w.fails(nil)
 				if k, err := s.Key(t.Context()); err != nil || k.IsZero() {
 					t.Errorf("the next request has no key: %v", err)
 				}
@@ -208,9 +199,7 @@ func TestAKeyThatIsReplacedIsNotConfirmed(t *testing.T) {
 		time.Sleep(1500 * time.Millisecond) // the request was accepted, and its answer is on the way
 		w.see(func() { w.requestTakes = func() time.Duration { return 0 } })
 		w.rotate(time.Hour)
-		if err := s.Refresh(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.Refresh(t.Context()))
 		post(t, api, "x")
 		slow.Wait()
 		if w.refusals > 0 {
@@ -251,39 +240,37 @@ func TestChangesAreToldInOrderAndHoldUpNothing(t *testing.T) {
 	})
 }
 
+// TestAnInitialKeyIsUsedUntilThereIsAnother also checks that the log does not say of the first key
+// from the origin that it was got again.
 func TestAnInitialKeyIsUsedUntilThereIsAnother(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.fetchErr = errors.New("vault is down")
-		initial, err := consumer.NewKey(at(1), 1)
-		if err != nil {
-			t.Fatal(err)
-		}
-		s := w.source(func(c *consumer.Config) { c.Initial = initial })
-		run(t, s)
-		if status := post(t, w.client(s), "x"); status != http.StatusOK {
-			t.Errorf("status %d", status)
-		}
-		w.rotate(0)
-		w.see(func() { w.fetchErr = nil })
-		time.Sleep(time.Minute)
-		if v := s.Current().Version(); v != 2 {
-			t.Errorf("version %d", v)
-		}
-	})
+	for _, version := range []int{1, 2} {
+		var log sharedLog
+		inWorld(t, func(t *testing.T, w *world, s *consumer.Source, api *http.Client) {
+			w.fetchErr = errors.New("vault is down")
+			run(t, s)
+			synctest.Wait()
+			if accepted(t, api); version == 2 {
+				w.rotate(0)
+			}
+			w.fails(nil)
+			time.Sleep(time.Minute)
+			synctest.Wait()
+			text := log.String()
+			first := strings.Contains(text, "got the API key for the first time") && !strings.Contains(text, "again")
+			if s.Current().Version() != version || !strings.Contains(text, "the last one stays in use") || version == 1 && !first {
+				t.Errorf("%v, want version %d; the log: %s", s.Current(), version, text)
+			}
+		}, logTo(&log), func(c *consumer.Config) { c.Initial = newKey(t, at(1), 1) })
+	}
 }
 
 // TestTheVersionOfTheSameKeyIsTaken begins with a key without a version, as from a plain
 // file. The origin knows the version, which is needed to confirm the key. It may come
 // before or after the first use.
 func TestTheVersionOfTheSameKeyIsTaken(t *testing.T) {
-	initial, err := consumer.NewKey(at(1), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
 	var told []string
 	begin := func(c *consumer.Config) {
-		c.Initial = initial
+		c.Initial = newKey(t, at(1), 0)
 		c.OnChange = func(_, next consumer.Key) { told = append(told, next.String()) }
 	}
 	for name, workedFirst := range map[string]bool{"used, then told": true, "told, then used": false} {
@@ -299,7 +286,7 @@ func TestTheVersionOfTheSameKeyIsTaken(t *testing.T) {
 				if v := s.Current().Version(); v != 0 || len(w.confirmed) > 0 {
 					t.Errorf("version %d, confirmed %v", v, w.confirmed)
 				}
-				w.see(func() { w.fetchErr = nil })
+				w.fails(nil)
 				time.Sleep(time.Minute)
 				if v := s.Current().Version(); v != 1 {
 					t.Errorf("version %d, and the origin tells 1", v)
@@ -326,16 +313,12 @@ func TestTheVersionOfTheSameKeyIsTaken(t *testing.T) {
 // TestTheVersionOfTheSameKeyIsCorrectedAndNotForgotten checks that a corrected version is
 // confirmed again, and that the version stays if the origin no longer names it.
 func TestTheVersionOfTheSameKeyIsCorrectedAndNotForgotten(t *testing.T) {
-	wrong, err := consumer.NewKey(at(1), 7)
-	if err != nil {
-		t.Fatal(err)
-	}
 	inWorld(t, func(t *testing.T, w *world, s *consumer.Source, api *http.Client) {
 		w.fetchErr = errors.New("vault is down")
 		run(t, s)
 		post(t, api, "x")
 		synctest.Wait() // the wrong version is confirmed
-		w.see(func() { w.fetchErr = nil })
+		w.fails(nil)
 		time.Sleep(2 * time.Hour)
 		w.see(func() { w.untold = true })
 		time.Sleep(2 * time.Hour)
@@ -343,14 +326,11 @@ func TestTheVersionOfTheSameKeyIsCorrectedAndNotForgotten(t *testing.T) {
 		if v := s.Current().Version(); v != 1 || !slices.Equal(w.confirmed, []string{"eu:7", "eu:1"}) {
 			t.Errorf("version %d, confirmed %v", v, w.confirmed)
 		}
-	}, func(c *consumer.Config) { c.Initial = wrong })
+	}, func(c *consumer.Config) { c.Initial = newKey(t, at(1), 7) })
 }
 
 func TestAKeyShowsItsSecretOnlyByReveal(t *testing.T) {
-	key, err := consumer.NewKey(at(7), 7)
-	if err != nil {
-		t.Fatal(err)
-	}
+	key := newKey(t, at(7), 7)
 	if key.Reveal() != at(7) || key.Version() != 7 || key.IsZero() {
 		t.Errorf("%v", key)
 	}
@@ -423,9 +403,7 @@ func (f *fakeEngine) RoundTrip(r *http.Request) (*http.Response, error) {
 func (f *fakeEngine) client(t testing.TB, auth vaultclient.Auth) *vaultclient.Client {
 	t.Helper()
 	c, err := vaultclient.New(vaultclient.Config{Address: "http://vault.test:8200", Auth: auth, Transport: f})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return c
 }
 

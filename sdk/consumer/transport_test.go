@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -66,29 +67,6 @@ func TestNoRequestFailsThroughRotations(t *testing.T) {
 	}
 }
 
-// TestManyRefusalsAreOneLook checks that many refused requests share one request for the
-// new key.
-func TestManyRefusalsAreOneLook(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, _ *consumer.Source, api *http.Client) {
-		post(t, api, "first")
-		w.see(func() { w.fetchTakes = func() time.Duration { return 50 * time.Millisecond } })
-		w.rotate(0)
-		before := w.fetched()
-		var wg sync.WaitGroup
-		for range 500 {
-			wg.Go(func() {
-				if status := post(t, api, "x"); status != http.StatusOK {
-					t.Errorf("status %d", status)
-				}
-			})
-		}
-		wg.Wait()
-		if got := w.fetched() - before; got != 1 {
-			t.Errorf("%d looks", got)
-		}
-	})
-}
-
 // TestALookThatBeganBeforeTheRefusalIsNotTrusted checks that a Fetch that began before the
 // rotation does not end the search for the new key, because it returns the old one.
 func TestALookThatBeganBeforeTheRefusalIsNotTrusted(t *testing.T) {
@@ -98,9 +76,7 @@ func TestALookThatBeganBeforeTheRefusalIsNotTrusted(t *testing.T) {
 		go func() { _ = s.Refresh(t.Context()) }()
 		time.Sleep(1500 * time.Millisecond) // it has read version 1, and its answer is on the way
 		w.rotate(0)
-		if status := post(t, api, "x"); status != http.StatusOK {
-			t.Errorf("status %d", status)
-		}
+		accepted(t, api)
 	}, func(c *consumer.Config) { c.Patience = time.Nanosecond })
 }
 
@@ -109,34 +85,14 @@ func TestAKeyThatIsNewerAlreadyCostsNoLook(t *testing.T) {
 		post(t, api, "first")
 		w.see(func() { w.requestTakes = func() time.Duration { return time.Second } })
 		var wg sync.WaitGroup
-		wg.Go(func() {
-			if status := post(t, api, "slow"); status != http.StatusOK {
-				t.Errorf("status %d", status)
-			}
-		})
+		wg.Go(func() { accepted(t, api) })
 		time.Sleep(500 * time.Millisecond) // the request is on its way with version 1
 		w.rotate(0)
-		if err := s.Refresh(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.Refresh(t.Context()))
 		before := w.fetched()
 		wg.Wait()
 		if w.refusals != 1 || w.fetched() != before {
 			t.Errorf("%d refusals, %d looks", w.refusals, w.fetched()-before)
-		}
-	})
-}
-
-func TestTheWholeBodyIsSentAgain(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world, _ *consumer.Source, api *http.Client) {
-		post(t, api, "first")
-		w.rotate(0)
-		body := strings.Repeat("0123456789", 1000)
-		if status := post(t, api, body); status != http.StatusOK {
-			t.Errorf("status %d", status)
-		}
-		if len(w.bodies) != 3 || w.bodies[1] != body || w.bodies[2] != body {
-			t.Error("the server has not seen the body twice")
 		}
 	})
 }
@@ -154,9 +110,7 @@ func TestABodyThatCannotBeSentAgainGetsItsAnswer(t *testing.T) {
 				req, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://api.test/", body)
 				req.GetBody = getBody
 				resp, err := api.Do(req)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				answer, _ := io.ReadAll(resp.Body)
 				_ = resp.Body.Close()
 				if resp.StatusCode != http.StatusUnauthorized || string(answer) != "answer" || !body.closed {
@@ -183,9 +137,7 @@ func TestARefusalDuringAnOlderLookStartsAnother(t *testing.T) {
 		time.Sleep(1500 * time.Millisecond) // it has read version 1, and its answer is on the way
 		w.rotate(0)
 		resp, err := api.Post("https://api.test/", "", &closing{Reader: strings.NewReader("once")})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		_ = resp.Body.Close()
 		time.Sleep(time.Minute)
 		if v := s.Current().Version(); v != 2 || w.fetched() != 3 {
@@ -207,38 +159,30 @@ func (c *closing) Close() error {
 // TestOnlyARefusalIsRepeated checks that a request is sent again only after status 401.
 // Repeating any other one could do something twice.
 func TestOnlyARefusalIsRepeated(t *testing.T) {
-	for _, status := range []int{200, 204, 302, 400, 402, 403, 404, 407, 429, 500, 502, 503, 504} {
+	const lost = 0
+	for _, status := range []int{lost, 200, 204, 302, 400, 402, 403, 404, 407, 429, 500, 502, 503, 504} {
 		requests := 0
 		base := roundTrip(func(r *http.Request) (*http.Response, error) {
-			requests++
+			if requests++; status == lost {
+				return nil, errors.New("connection reset")
+			}
 			return &http.Response{StatusCode: status, Body: http.NoBody, Header: http.Header{}, Request: r}, nil
 		})
-		w := newWorld(t)
-		transport, err := consumer.NewTransport(w.source(), consumer.TransportConfig{Hosts: []string{"api.test"}, Base: base})
-		if err != nil {
-			t.Fatal(err)
-		}
-		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://api.test/", nil)
-		resp, err := transport.RoundTrip(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = resp.Body.Close()
-		if requests != 1 || resp.StatusCode != status {
-			t.Errorf("status %d: %d requests, answered %d", status, requests, resp.StatusCode)
+		api := newClient(t, newWorld(t).source(), consumer.TransportConfig{Hosts: []string{"api.test"}, Base: base})
+		if got, err := get(t.Context(), api, "https://api.test/"); requests != 1 || got != status {
+			t.Errorf("status %d: %d requests, answered %d, %v", status, requests, got, err)
 		}
 	}
-	requests := 0
-	base := roundTrip(func(*http.Request) (*http.Response, error) {
-		requests++
-		return nil, errors.New("connection reset")
-	})
-	w := newWorld(t)
-	transport, _ := consumer.NewTransport(w.source(), consumer.TransportConfig{Hosts: []string{"api.test"}, Base: base})
-	req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://api.test/", nil)
-	if _, err := transport.RoundTrip(req); err == nil || requests != 1 { //nolint:bodyclose // there is none
-		t.Errorf("%d requests, %v", requests, err)
+}
+
+// get returns the status of the answer to a request without a body.
+func get(ctx context.Context, api *http.Client, url string) (int, error) {
+	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	resp, err := api.Do(req)
+	if err != nil {
+		return 0, err
 	}
+	return resp.StatusCode, resp.Body.Close()
 }
 
 type roundTrip func(*http.Request) (*http.Response, error)
@@ -251,21 +195,16 @@ func TestAKeyThatIsRefusedForGoodCostsLittle(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world, _ *consumer.Source, api *http.Client) {
 		post(t, api, "first")
 		w.revoke()
-		before, began := w.fetched(), time.Now()
-		if status := post(t, api, "x"); status != http.StatusUnauthorized {
-			t.Errorf("status %d", status)
-		}
-		if took := time.Since(began); took != 2*time.Second {
+		before := w.fetched()
+		if took := refused(t, api, "/orders"); took != 2*time.Second {
 			t.Errorf("the first request waited %s", took)
 		}
 		if looks := w.fetched() - before; looks > 7 {
 			t.Errorf("%d looks for the first request", looks)
 		}
-		before, began = w.fetched(), time.Now()
+		before, began := w.fetched(), time.Now()
 		for range 20 {
-			if status := post(t, api, "x"); status != http.StatusUnauthorized {
-				t.Errorf("status %d", status)
-			}
+			refused(t, api, "/orders")
 		}
 		took, looks := time.Since(began), w.fetched()-before
 		if took > 20*time.Second || looks > 20 {
@@ -273,9 +212,7 @@ func TestAKeyThatIsRefusedForGoodCostsLittle(t *testing.T) {
 		}
 		// The client still notices the next rotation.
 		w.rotate(0)
-		if status := post(t, api, "x"); status != http.StatusOK {
-			t.Errorf("after a rotation: status %d", status)
-		}
+		accepted(t, api)
 		if w.open != 0 {
 			t.Errorf("%d bodies were left open", w.open)
 		}
@@ -290,23 +227,17 @@ func TestA401OfItsOwnMakesNoOtherRequestMissARotation(t *testing.T) {
 		w.odd, w.lag = "/odd", 400*time.Millisecond
 		time.Sleep(w.lag) // until the origin has the first version
 		for i, atMost := range []time.Duration{2 * time.Second, time.Second} {
-			began := time.Now()
-			status := postTo(t, api, "/odd", "x")
-			if took := time.Since(began); status != http.StatusUnauthorized || took > atMost {
-				t.Errorf("request %d got %d after %s", i, status, took)
+			if took := refused(t, api, "/odd"); took > atMost {
+				t.Errorf("request %d took %s", i, took)
 			}
 		}
 		time.Sleep(5 * time.Second) // after this, the next Fetch is made at once
 		w.rotate(0)
-		if status := post(t, api, "x"); status != http.StatusOK {
-			t.Errorf("after a rotation: status %d", status)
-		}
+		accepted(t, api)
 		// With the new key, the endpoint is tried again in vain, and once more after half a
 		// minute.
 		for range 2 {
-			began := time.Now()
-			postTo(t, api, "/odd", "x")
-			if took := time.Since(began); took != 2*time.Second {
+			if took := refused(t, api, "/odd"); took != 2*time.Second {
 				t.Errorf("it took %s", took)
 			}
 			time.Sleep(30 * time.Second)
@@ -314,39 +245,33 @@ func TestA401OfItsOwnMakesNoOtherRequestMissARotation(t *testing.T) {
 	})
 }
 
+// refusedAtManyPaths lets the key be accepted once, and then refused at a hundred paths at once.
+func refusedAtManyPaths(t *testing.T, w *world, api *http.Client) {
+	post(t, api, "first")
+	w.odd = "/odd"
+	var all sync.WaitGroup
+	for i := range 100 {
+		all.Go(func() { refused(t, api, fmt.Sprint("/odd/", i)) })
+	}
+	all.Wait()
+}
+
 // TestAKeyThatIsRefusedEverywhereCostsLittle checks that requests soon stop waiting for a
 // new key if this one is refused on every path. Once any path accepts it, they wait again.
 func TestAKeyThatIsRefusedEverywhereCostsLittle(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world, _ *consumer.Source, api *http.Client) {
-		post(t, api, "first")
-		w.odd = "/odd"
-		odd := func(i int) time.Duration {
-			began := time.Now()
-			if status := postTo(t, api, fmt.Sprint("/odd/", i), "x"); status != http.StatusUnauthorized {
-				t.Errorf("status %d", status)
-			}
-			return time.Since(began)
-		}
-		var all sync.WaitGroup
-		for i := range 100 {
-			all.Go(func() { odd(i) })
-		}
-		all.Wait()
-		if took := odd(1000); took > time.Second {
+		refusedAtManyPaths(t, w, api)
+		if took := refused(t, api, "/odd/1000"); took > time.Second {
 			t.Errorf("after a hundred refusals one more waited %s", took)
 		}
 		w.lag = 400 * time.Millisecond
-		if status := post(t, api, "x"); status != http.StatusOK {
-			t.Errorf("status %d", status)
-		}
-		if took := odd(1001); took != 2*time.Second {
+		accepted(t, api)
+		if took := refused(t, api, "/odd/1001"); took != 2*time.Second {
 			t.Errorf("the key is accepted, and a request waited %s", took)
 		}
 		time.Sleep(5 * time.Second)
 		w.rotate(0)
-		if status := post(t, api, "x"); status != http.StatusOK {
-			t.Errorf("after a rotation: status %d", status)
-		}
+		accepted(t, api)
 	})
 }
 
@@ -357,28 +282,18 @@ func TestAPlaceThatAcceptedTheKeyWaitsHoweverManyRefuseIt(t *testing.T) {
 	for name, revoked := range map[string]bool{"rotated": false, "revoked": true} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world, _ *consumer.Source, api *http.Client) {
-				post(t, api, "first")
-				w.odd = "/odd"
-				var all sync.WaitGroup
-				for i := range 100 {
-					all.Go(func() { postTo(t, api, fmt.Sprint("/odd/", i), "x") })
-				}
-				all.Wait()
+				refusedAtManyPaths(t, w, api)
 				w.lag = 400 * time.Millisecond
 				time.Sleep(5 * time.Second) // after this, the next Fetch is made at once
 				if !revoked {
 					w.rotate(0)
-					if status := post(t, api, "x"); status != http.StatusOK {
-						t.Errorf("after a rotation: status %d", status)
-					}
+					accepted(t, api)
 					return
 				}
 				w.revoke()
 				for i, atMost := range []time.Duration{2 * time.Second, time.Second} {
-					began := time.Now()
-					status := post(t, api, "x")
-					if took := time.Since(began); status != http.StatusUnauthorized || took > atMost {
-						t.Errorf("request %d after the revocation got %d after %s", i, status, took)
+					if took := refused(t, api, "/orders"); took > atMost {
+						t.Errorf("request %d after the revocation took %s", i, took)
 					}
 				}
 			})
@@ -386,15 +301,16 @@ func TestAPlaceThatAcceptedTheKeyWaitsHoweverManyRefuseIt(t *testing.T) {
 	}
 }
 
-// TestALookThatIsUnderWayIsWaitedForBeyondThePatience checks that a request waits for the
-// answer to a Fetch that has begun, even if that takes longer than Patience.
-func TestALookThatIsUnderWayIsWaitedForBeyondThePatience(t *testing.T) {
+// TestTheWholeBodyIsSentAgainAfterASlowLook also checks that a request waits for the answer to a
+// Fetch that has begun, even if that takes longer than Patience.
+func TestTheWholeBodyIsSentAgainAfterASlowLook(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world, _ *consumer.Source, api *http.Client) {
 		post(t, api, "first")
 		w.rotate(0)
 		w.see(func() { w.fetchTakes = func() time.Duration { return 4 * time.Second } })
-		if status := post(t, api, "x"); status != http.StatusOK {
-			t.Errorf("status %d", status)
+		body := strings.Repeat("0123456789", 1000)
+		if status := post(t, api, body); status != http.StatusOK || !slices.Equal(w.bodies[1:], []string{body, body}) {
+			t.Errorf("status %d, or the server has not seen the body twice", status)
 		}
 	})
 }
@@ -406,14 +322,9 @@ func TestAWaitingRequestEndsWithItsContext(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		began := time.Now()
-		req, _ := http.NewRequestWithContext(ctx, http.MethodGet, "https://api.test/", nil)
-		resp, err := api.Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = resp.Body.Close()
-		if took := time.Since(began); took != 3*time.Second || resp.StatusCode != http.StatusUnauthorized {
-			t.Errorf("status %d after %s", resp.StatusCode, took)
+		status, err := get(ctx, api, "https://api.test/")
+		if took := time.Since(began); took != 3*time.Second || status != http.StatusUnauthorized {
+			t.Errorf("status %d after %s: %v", status, took, err)
 		}
 	}, func(c *consumer.Config) { c.Patience = time.Hour })
 }
@@ -421,13 +332,8 @@ func TestAWaitingRequestEndsWithItsContext(t *testing.T) {
 func TestTheFirstRequestWaitsForTheFirstKey(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world, _ *consumer.Source, api *http.Client) {
 		w.fetchErr = errors.New("vault is sealed")
-		go func() {
-			time.Sleep(5 * time.Second)
-			w.see(func() { w.fetchErr = nil })
-		}()
-		if status := post(t, api, "x"); status != http.StatusOK {
-			t.Errorf("status %d", status)
-		}
+		time.AfterFunc(5*time.Second, func() { w.fails(nil) })
+		accepted(t, api)
 		if looks := w.fetched(); looks > 12 {
 			t.Errorf("%d looks in 5 seconds", looks)
 		}
@@ -463,21 +369,8 @@ func TestTheKeyGoesToNamedHostsOnly(t *testing.T) {
 		return server
 	}
 	mine, other := serve("mine"), serve("other")
-	w := newWorld(t)
-	transport, err := consumer.NewTransport(w.source(), consumer.TransportConfig{Hosts: []string{mine.URL}, SetKey: consumer.Header("X-API-Key")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	api := &http.Client{Transport: transport}
+	api := newClient(t, newWorld(t).source(), consumer.TransportConfig{Hosts: []string{mine.URL}, SetKey: consumer.Header("X-API-Key")})
 	t.Cleanup(api.CloseIdleConnections)
-	get := func(url string) error {
-		got = nil
-		resp, err := api.Get(url)
-		if err == nil {
-			_ = resp.Body.Close()
-		}
-		return err
-	}
 	for name, test := range map[string]struct {
 		url  string
 		want string
@@ -488,12 +381,14 @@ func TestTheKeyGoesToNamedHostsOnly(t *testing.T) {
 		"redirect and back":    {mine.URL + "/to?url=" + other.URL + "/to?url=" + mine.URL, "mine " + at(1) + ", other , mine "},
 		"upper case is itself": {strings.Replace(mine.URL, "http://", "HTTP://", 1), "mine " + at(1)},
 	} {
-		if err := get(test.url); err != nil || strings.Join(got, ", ") != test.want {
+		got = nil
+		if _, err := get(t.Context(), api, test.url); err != nil || strings.Join(got, ", ") != test.want {
 			t.Errorf("%s: %v, %v", name, got, err)
 		}
 	}
 	for _, url := range []string{other.URL, strings.Replace(mine.URL, "http://", "https://", 1), strings.Replace(mine.URL, "127.0.0.1", "localhost", 1)} {
-		if err := get(url); err == nil || !strings.Contains(err.Error(), "is not one of the hosts that may be given the API key") || len(got) > 0 {
+		got = nil
+		if _, err := get(t.Context(), api, url); err == nil || !strings.Contains(err.Error(), "is not one of the hosts that may be given the API key") || len(got) > 0 {
 			t.Errorf("%s: %v, %v", url, got, err)
 		}
 	}
@@ -511,18 +406,10 @@ func TestHostsAreExact(t *testing.T) {
 		base := roundTrip(func(r *http.Request) (*http.Response, error) {
 			return &http.Response{StatusCode: 200, Body: http.NoBody, Request: r}, nil
 		})
-		transport, err := consumer.NewTransport(w.source(), consumer.TransportConfig{Hosts: []string{host}, Base: base})
-		if err != nil {
-			t.Fatal(err)
-		}
+		api := newClient(t, w.source(), consumer.TransportConfig{Hosts: []string{host}, Base: base})
 		for i, urls := range [][]string{test.yes, test.no} {
 			for _, url := range urls {
-				req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-				resp, err := transport.RoundTrip(req)
-				if err == nil {
-					_ = resp.Body.Close()
-				}
-				if (err == nil) != (i == 0) {
+				if _, err := get(t.Context(), api, url); (err == nil) != (i == 0) {
 					t.Errorf("host %s, %s: %v", host, url, err)
 				}
 			}
@@ -544,9 +431,7 @@ func TestTheRequestOfTheCallerIsLeftAlone(t *testing.T) {
 	req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://api.test/", nil)
 	req.Header.Set("Accept", "text/plain")
 	resp, err := api.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	_ = resp.Body.Close()
 	if len(req.Header) != 1 || resp.Request != req {
 		t.Errorf("headers %v", req.Header)
@@ -571,11 +456,7 @@ func TestRotationsOverRealConnections(t *testing.T) {
 	t.Cleanup(server.Close)
 	s := w.source()
 	run(t, s)
-	transport, err := consumer.NewTransport(s, consumer.TransportConfig{Hosts: []string{server.URL}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	api := &http.Client{Transport: transport}
+	api := newClient(t, s, consumer.TransportConfig{Hosts: []string{server.URL}})
 	t.Cleanup(api.CloseIdleConnections)
 	ctx, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup

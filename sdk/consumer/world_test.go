@@ -89,6 +89,9 @@ func (w *world) revoke() {
 	clear(w.accepted)
 }
 
+// fails makes each Fetch fail with err, or none if it is nil.
+func (w *world) fails(err error) { w.see(func() { w.fetchErr = err }) }
+
 func (w *world) String() string { return "world" }
 
 // Fetch returns what the origin shows.
@@ -220,11 +223,25 @@ func (w *world) source(change ...func(*consumer.Config)) *consumer.Source {
 	for _, f := range change {
 		f(&c)
 	}
+	return newSource(w.t, c)
+}
+
+func newSource(t testing.TB, c consumer.Config) *consumer.Source {
+	t.Helper()
 	s, err := consumer.New(c)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(t, err)
 	return s
+}
+
+func newKey(t testing.TB, secret string, version int) consumer.Key {
+	t.Helper()
+	key, err := consumer.NewKey(secret, version)
+	must(t, err)
+	return key
+}
+
+func logTo(log io.Writer) func(*consumer.Config) {
+	return func(c *consumer.Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) }
 }
 
 // inWorld runs a test in a world of its own, with a source that does not run yet and a
@@ -254,11 +271,32 @@ func run(t testing.TB, s *consumer.Source) {
 
 func (w *world) client(s *consumer.Source) *http.Client {
 	w.t.Helper()
-	transport, err := consumer.NewTransport(s, consumer.TransportConfig{Hosts: []string{"api.test"}, Base: w})
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	return newClient(w.t, s, consumer.TransportConfig{Hosts: []string{"api.test"}, Base: w})
+}
+
+func newClient(t testing.TB, s *consumer.Source, c consumer.TransportConfig) *http.Client {
+	t.Helper()
+	transport, err := consumer.NewTransport(s, c)
+	must(t, err)
 	return &http.Client{Transport: transport}
+}
+
+// accepted sends a request that must be answered with 200.
+func accepted(t testing.TB, api *http.Client) {
+	t.Helper()
+	if status := post(t, api, "x"); status != http.StatusOK {
+		t.Errorf("status %d", status)
+	}
+}
+
+// refused sends a request that must be answered with 401, and returns how long that took.
+func refused(t testing.TB, api *http.Client, path string) time.Duration {
+	t.Helper()
+	began := time.Now()
+	if status := postTo(t, api, path, "x"); status != http.StatusUnauthorized {
+		t.Errorf("status %d", status)
+	}
+	return time.Since(began)
 }
 
 // post sends a request whose body can be sent again, and returns the status.
@@ -308,4 +346,12 @@ func (l *sharedLog) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
+}
+
+// must ends the test if there is an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

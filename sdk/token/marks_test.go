@@ -16,9 +16,7 @@ func TestMarksTellIDsThatWereMadeUp(t *testing.T) {
 	const n = 40_000
 	for range n {
 		id, err := token.NewID(rand.Reader)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if marks.On(id) {
 			made++
 		}

@@ -4,6 +4,7 @@ package token_test
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
@@ -13,11 +14,11 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"pgregory.net/rapid"
 	"regexp"
 	"strings"
 	"testing"
-
-	"pgregory.net/rapid"
+	"testing/iotest"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
@@ -75,16 +76,6 @@ func TestNewRefusesAnInvalidKeyIDWithoutEchoingIt(t *testing.T) {
 	}
 }
 
-func TestNewFollowsTheFormat(t *testing.T) {
-	s := mustNew(t, token.Format{Prefix: "tm_live", SecretLength: 40})
-	if !regexp.MustCompile(`^tm_live_EXAMPLEkey01_[0-9A-Za-z]{46}$`).MatchString(s) {
-		t.Error("form is wrong")
-	}
-	if d := mustNew(t, token.Format{}); !strings.HasPrefix(d, "key_EXAMPLEkey01_") || len(d) != 17+32+6 {
-		t.Error("the default form is wrong")
-	}
-}
-
 func TestBytesFrom248AreRejected(t *testing.T) {
 	// 248 to 255 would become 0 to 7 once more, and make these characters more likely.
 	src := []byte{255, 248, 0, 250, 61, 62, 247, 251, 252, 253, 254, 249}
@@ -105,15 +96,11 @@ func TestEveryCharacterIsEquallyLikely(t *testing.T) {
 	var b strings.Builder
 	for range 248 / 12 {
 		id, err := token.NewID(src)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		b.WriteString(id)
 	}
 	rest, err := token.NewID(src) // 8 more bytes below 248, then 4 zeros
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	b.WriteString(rest[:8])
 	for _, c := range alphabet {
 		if n := strings.Count(b.String(), string(c)); n != 4 {
@@ -127,7 +114,7 @@ func TestABrokenRandomSourceIsAnErrorAndNeverAToken(t *testing.T) {
 	for name, src := range map[string]io.Reader{
 		"empty":       strings.NewReader(""),
 		"short":       bytes.NewReader(make([]byte, 11)),
-		"fails":       io.MultiReader(bytes.NewReader(make([]byte, 5)), errReader{boom}),
+		"fails":       io.MultiReader(bytes.NewReader(make([]byte, 5)), iotest.ErrReader(boom)),
 		"all 0xff":    ffReader{},
 		"ends on 248": bytes.NewReader(append(make([]byte, 11), 248)),
 	} {
@@ -138,14 +125,10 @@ func TestABrokenRandomSourceIsAnErrorAndNeverAToken(t *testing.T) {
 			t.Errorf("New, %s: %q, %v", name, s, err)
 		}
 	}
-	if _, err := token.NewID(errReader{boom}); !errors.Is(err, boom) {
+	if _, err := token.NewID(iotest.ErrReader(boom)); !errors.Is(err, boom) {
 		t.Errorf("cause lost: %v", err)
 	}
 }
-
-type errReader struct{ err error }
-
-func (r errReader) Read([]byte) (int, error) { return 0, r.err }
 
 type ffReader struct{}
 
@@ -192,10 +175,7 @@ func naiveParse(s string) (token.Parsed, bool) {
 	return token.Parsed{Prefix: m[1], KeyID: m[2]}, true
 }
 
-func checkParse(t interface {
-	Helper()
-	Errorf(string, ...any)
-}, s string) {
+func checkParse(t rapid.TB, s string) {
 	t.Helper()
 	want, ok := naiveParse(s)
 	got, err := token.Parse(s)
@@ -211,22 +191,22 @@ func drawFormat(t *rapid.T) token.Format {
 	}
 }
 
+// commonSyntax has what the regular expressions of all scanners support: no groups, and no assertions
+// except \b.
+var commonSyntax = regexp.MustCompile(`^[a-z0-9_]+_\[0-9A-Za-z\]\{[0-9]+\}_\[0-9A-Za-z\]\{[0-9]+\}\\b$`)
+
 func TestWhatIsMadeParses(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := drawFormat(t)
 		// Zeros are always accepted, so the source does not run out.
 		src := bytes.NewReader(append(rapid.SliceOfN(rapid.Byte(), 200, 200).Draw(t, "random"), make([]byte, 200)...))
 		id, err := token.NewID(src)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		s, err := token.New(src, f, id)
-		if err != nil {
-			t.Fatal(err)
-		}
-		prefix := f.Prefix
-		if prefix == "" {
-			prefix = token.DefaultPrefix
+		must(t, err)
+		prefix := cmp.Or(f.Prefix, "key")
+		if len(s) != len(prefix+"_"+id+"_")+cmp.Or(f.SecretLength, 32)+6 {
+			t.Fatalf("%q is not of the format %+v", s, f)
 		}
 		p, err := token.Parse(s)
 		if err != nil || p.Prefix != prefix || p.KeyID != id || !token.ValidID(p.KeyID) {
@@ -236,6 +216,9 @@ func TestWhatIsMadeParses(t *testing.T) {
 			t.Fatal("a token of ours is not of an importable form")
 		}
 		scan := regexp.MustCompile(token.ScanPattern(f))
+		if !commonSyntax.MatchString(scan.String()) {
+			t.Fatalf("not every scanner understands %s", scan)
+		}
 		for _, text := range []string{s, "X-Api-Key: " + s + "\r\n", `{"k":"` + s + `"}`, "a=" + s + ",", s + "."} {
 			if scan.FindString(text) != s {
 				t.Fatalf("%s does not find the token in %q", scan, text)
@@ -308,6 +291,7 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 		"Equal":             func() { _ = d.Equal(token.Digest{}) },
 		"ImportableForm":    func() { _ = token.ImportableForm(imported) },
 		"ImportableForm, x": func() { _ = token.ImportableForm("x") },
+		"Unwrap":            func() { _ = token.Unwrap(s) },
 		"ValidID":           func() { _ = token.ValidID("EXAMPLEkey01") },
 	} {
 		if n := testing.AllocsPerRun(50, f); n != 0 {
@@ -323,6 +307,9 @@ func TestDigestIsSHA256OfTheWholeString(t *testing.T) {
 		d := token.Sum(s)
 		if d != want || d.Hex() != hex.EncodeToString(want[:]) || d.Fingerprint() != d.Hex()[:12] {
 			t.Fatal("wrong digest")
+		}
+		if got := fmt.Sprintf("%v %s %+v", d, d, d); got != strings.Repeat(" "+d.Fingerprint(), 3)[1:] {
+			t.Fatalf("it prints as %s", got)
 		}
 		back, err := token.ParseDigest(strings.ToUpper(d.Hex()))
 		if err != nil || !back.Equal(d) {
@@ -362,24 +349,6 @@ func TestDigestInJSON(t *testing.T) {
 	}
 	if err := json.Unmarshal([]byte(`{"d":"00"}`), &back); !errors.Is(err, token.ErrMalformedDigest) || back.D != d {
 		t.Errorf("a refused text changed the digest: %v", err)
-	}
-}
-
-func TestADigestPrintsAsItsFingerprint(t *testing.T) {
-	d := token.Sum("x")
-	for _, verb := range []string{"%v", "%s", "%+v"} {
-		if got := fmt.Sprintf(verb, d); got != d.Fingerprint() {
-			t.Errorf("%s: %s", verb, got)
-		}
-	}
-}
-
-func TestMalformedDigestsAreRefused(t *testing.T) {
-	h := token.Sum("x").Hex()
-	for _, s := range []string{"", "0", h[1:], h + "0", h[1:] + "g", h[1:] + " ", "0x" + h[2:], strings.Repeat("é", 32)} {
-		if d, err := token.ParseDigest(s); !errors.Is(err, token.ErrMalformedDigest) || !d.IsZero() {
-			t.Errorf("ParseDigest(%q): %v", s, err)
-		}
 	}
 }
 
@@ -430,7 +399,8 @@ func TestScanPatternMatchesTokensOfItsFormatOnly(t *testing.T) {
 		"another prefix": mustNew(t, token.Format{Prefix: "tm_live"}),
 		"a longer word":  "x" + mustNew(t, token.Format{Prefix: "xlive"}),
 	} {
-		if found := scan.FindString(s); found == "" || !errors.Is(second(token.Parse(found)), token.ErrMalformed) {
+		found := scan.FindString(s)
+		if _, err := token.Parse(found); found == "" || !errors.Is(err, token.ErrMalformed) {
 			t.Errorf("%s is taken for a token", name)
 		}
 	}
@@ -448,8 +418,6 @@ func TestScanPatternMatchesTokensOfItsFormatOnly(t *testing.T) {
 		t.Errorf("an invalid format gives %q", got)
 	}
 }
-
-func second(_ token.Parsed, err error) error { return err }
 
 // TestScanPatternFindsATokenWhereKeysLeak puts a token where scanners find leaked keys. The
 // text before it may end with a letter or a digit.
@@ -472,23 +440,10 @@ func TestScanPatternFindsATokenWhereKeysLeak(t *testing.T) {
 	}
 }
 
-// TestScanPatternIsUnderstoodEverywhere checks that the pattern only uses what the regular
-// expressions of all scanners support: no groups, and no assertions except \b.
-func TestScanPatternIsUnderstoodEverywhere(t *testing.T) {
-	common := regexp.MustCompile(`^[a-z0-9_]+_\[0-9A-Za-z\]\{[0-9]+\}_\[0-9A-Za-z\]\{[0-9]+\}\\b$`)
-	for _, f := range []token.Format{{}, {Prefix: "tm_live", SecretLength: 64}} {
-		if p := token.ScanPattern(f); !common.MatchString(p) {
-			t.Errorf("%s has something else", p)
-		}
-	}
-}
-
 func mustNew(t testing.TB, f token.Format) string {
 	t.Helper()
 	s, err := token.New(rand.Reader, f, "EXAMPLEkey01")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return s
 }
 
@@ -515,37 +470,28 @@ func writes(s string, d token.Digest) bool {
 		strings.Contains(s, base64.RawStdEncoding.EncodeToString(d[:])) || strings.Contains(s, base64.RawURLEncoding.EncodeToString(d[:]))
 }
 
-func BenchmarkParse(b *testing.B) {
-	s := mustNew(b, token.Format{})
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := token.Parse(s); err != nil {
-			b.Fatal(err)
-		}
+func BenchmarkToken(b *testing.B) {
+	s, malformed := mustNew(b, token.Format{}), strings.Repeat("_", 10000)
+	for name, f := range map[string]func(){
+		"Parse":          func() { _, _ = token.Parse(s) },
+		"ParseMalformed": func() { _, _ = token.Parse(malformed) },
+		"Sum":            func() { _ = token.Sum(s) },
+		"New":            func() { _, _ = token.New(rand.Reader, token.Format{}, "EXAMPLEkey01") },
+		"Unwrap":         func() { _ = token.Unwrap(s) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				f()
+			}
+		})
 	}
 }
 
-func BenchmarkParseMalformed(b *testing.B) {
-	s := strings.Repeat("_", 10000)
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := token.Parse(s); err == nil {
-			b.Fatal("accepted")
-		}
-	}
-}
-
-func BenchmarkSum(b *testing.B) {
-	s := mustNew(b, token.Format{})
-	b.ReportAllocs()
-	for b.Loop() {
-		_ = token.Sum(s)
-	}
-}
-
-func BenchmarkNew(b *testing.B) {
-	b.ReportAllocs()
-	for b.Loop() {
-		_ = mustNew(b, token.Format{})
+// must ends the test if there is an error.
+func must(t rapid.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -34,22 +34,6 @@ func TestUnwrapTakesAwayWhatIsNoPartOfAKey(t *testing.T) {
 	}
 }
 
-func TestUnwrapCostsNothingForACleanKey(t *testing.T) {
-	s := mustNew(t, token.Format{})
-	if n := testing.AllocsPerRun(100, func() { _ = token.Unwrap(s) }); n != 0 {
-		t.Errorf("it allocates %v times", n)
-	}
-}
-
-func BenchmarkUnwrap(b *testing.B) {
-	s := mustNew(b, token.Format{})
-	for b.Loop() {
-		if len(token.Unwrap(s)) != len(s) {
-			b.Fatal("changed")
-		}
-	}
-}
-
 func TestParseDigestReadsWhatPeopleHave(t *testing.T) {
 	for i := range 100 {
 		d := token.Sum(strings.Repeat("x", i))
@@ -74,15 +58,17 @@ func TestParseDigestRefusesWhatIsNone(t *testing.T) {
 	// alphabet.
 	short := seal("a_EXAMPLEkey01_" + strings.Repeat("s", token.MinSecretLength))
 	d := token.Sum(short)
-	std := base64.StdEncoding.EncodeToString(d[:])
+	std, h := base64.StdEncoding.EncodeToString(d[:]), d.Hex()
 	if len(short) != len(std)-1 {
 		t.Fatalf("the shortest token has %d characters", len(short))
 	}
 	for name, text := range map[string]string{
 		"a token": short, "a token in quotes": `"` + short + `"`, "two paddings": std + "=", "a line break inside": std[:20] + "\n" + std[20:], "a SHA-1": d.Hex()[:40],
 		"both alphabets": "+" + strings.Repeat("A", 41) + "_", "a file's name": d.Hex() + "  key.txt", "two digests": d.Hex() + " " + d.Hex(), "bits too many": strings.Repeat("/", 43),
+		"nothing": "", "a digit": "0", "too short": h[1:], "too long": h + "0", "no hex": h[1:] + "g", "filled with a space": h[1:] + " ",
+		"filled with 0x": "0x" + h[2:], "no ASCII": strings.Repeat("é", 32),
 	} {
-		if _, err := token.ParseDigest(text); !errors.Is(err, token.ErrMalformedDigest) {
+		if d, err := token.ParseDigest(text); !errors.Is(err, token.ErrMalformedDigest) || !d.IsZero() {
 			t.Errorf("%s is read, %v", name, err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"strings"
@@ -34,11 +35,14 @@ type vector struct {
 
 func TestVectors(t *testing.T) {
 	if *update {
-		writeVectors(t)
+		must(t, os.WriteFile(vectorsPath, encodeVectors(t), 0o644))
 	}
 	data, err := os.ReadFile(vectorsPath)
 	if err != nil {
 		t.Fatalf("read the vectors (go test -update writes them): %v", err)
+	}
+	if !bytes.Equal(data, encodeVectors(t)) {
+		t.Error("token.json differs from the generator: run go test -update and review the diff")
 	}
 	var vectors []vector
 	if err := json.Unmarshal(data, &vectors); err != nil {
@@ -65,32 +69,13 @@ func TestVectors(t *testing.T) {
 	}
 }
 
-func TestVectorsAreWhatTheGeneratorMakes(t *testing.T) {
-	got, err := os.ReadFile(vectorsPath)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !bytes.Equal(got, encodeVectors(t)) {
-		t.Error("token.json differs from the generator: run go test -update and review the diff")
-	}
-}
-
-func writeVectors(t *testing.T) {
-	t.Helper()
-	if err := os.WriteFile(vectorsPath, encodeVectors(t), 0o644); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func encodeVectors(t *testing.T) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", "  ")
-	if err := enc.Encode(makeVectors(t)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, enc.Encode(makeVectors(t)))
 	return b.Bytes()
 }
 
@@ -122,21 +107,15 @@ func makeVectors(t *testing.T) []vector {
 	}
 	mint := func(prefix string, length int, id string) string {
 		s, err := token.New(&wordReader{text: "NotARealSecret"}, token.Format{Prefix: prefix, SecretLength: length}, id)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return s
 	}
 	seeded := func(seed byte) string {
 		rng := rand.NewChaCha8([32]byte{seed})
 		id, err := token.NewID(rng)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		s, err := token.New(rng, token.Format{Prefix: "fake"}, id)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return s
 	}
 	good := mint("", 0, id)
@@ -177,9 +156,7 @@ func makeVectors(t *testing.T) []vector {
 	}
 	// The checksum of this body begins with zeros, which are part of it.
 	for n := 0; ; n++ {
-		s := seal("key_" + id + "_" + secret(26) + string("0123456789"[n/100000%10]) +
-			string("0123456789"[n/10000%10]) + string("0123456789"[n/1000%10]) +
-			string("0123456789"[n/100%10]) + string("0123456789"[n/10%10]) + string("0123456789"[n%10]))
+		s := seal(fmt.Sprintf("key_%s_%s%06d", id, secret(26), n))
 		if s[len(s)-6:len(s)-4] == "00" {
 			valid("checksum padded with zeros", "key", s)
 			break

@@ -40,26 +40,29 @@ func read(t *testing.T, c *vaultclient.Client) error {
 
 func mustRead(t *testing.T, c *vaultclient.Client) {
 	t.Helper()
-	if err := read(t, c); err != nil {
-		t.Fatal(err)
+	must(t, read(t, c))
+}
+
+// readAtOnce starts n reads that must succeed, and returns a function that waits for them.
+func readAtOnce(t *testing.T, c *vaultclient.Client, n int) (wait func()) {
+	var wg sync.WaitGroup
+	for range n {
+		wg.Go(func() {
+			if err := read(t, c); err != nil {
+				t.Error(err)
+			}
+		})
 	}
+	return wg.Wait
 }
 
 func TestRequestsWaitForTheFirstLogin(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
+	inBubble(t, func(t *testing.T, v *fakeVault) {
 		c := v.client(appRole)
-		var wg sync.WaitGroup
-		for range 20 {
-			wg.Go(func() {
-				if err := read(t, c); err != nil {
-					t.Error(err)
-				}
-			})
-		}
+		wait := readAtOnce(t, c, 20)
 		time.Sleep(3 * time.Second)
 		run(t, c)
-		wg.Wait()
+		wait()
 		if logins, _, _, served := v.counts(); logins != 1 || served != 20 {
 			t.Errorf("%d logins and %d requests", logins, served)
 		}
@@ -67,8 +70,7 @@ func TestRequestsWaitForTheFirstLogin(t *testing.T) {
 }
 
 func TestWithoutALoginARequestIsUnavailableAndSaysWhy(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
+	inBubble(t, func(t *testing.T, v *fakeVault) {
 		c := v.client(vaultclient.AppRole{RoleID: "role", SecretID: "wr0ng"})
 		err := read(t, c)
 		if !vaultclient.IsUnavailable(err) || !errors.Is(err, context.DeadlineExceeded) {
@@ -82,56 +84,40 @@ func TestWithoutALoginARequestIsUnavailableAndSaysWhy(t *testing.T) {
 	})
 }
 
+// TestATokenIsRenewedAndReplacedBeforeItDies counts look-ups, because each follows a refused request.
 func TestATokenIsRenewedAndReplacedBeforeItDies(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
-		v.ttl, v.maxTTL = time.Hour, 4*time.Hour
-		c := v.client(appRole)
-		run(t, c)
-		for range 24 * 6 { // a day
-			mustRead(t, c)
-			time.Sleep(10 * time.Minute)
-		}
-		logins, renewals, lookups, _ := v.counts()
-		if logins < 6 || logins > 12 || renewals < 24 || lookups != 0 {
-			t.Errorf("in a day of tokens that live 4 hours: %d logins, %d renewals, %d look-ups", logins, renewals, lookups)
-		}
-	})
-}
-
-func TestATokenThatCannotBeRenewedIsReplacedBeforeItDies(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
-		c := v.client(appRole)
-		run(t, c)
-		for range 24 * 6 {
-			mustRead(t, c)
-			time.Sleep(10 * time.Minute)
-		}
-		if logins, _, lookups, _ := v.counts(); logins < 24 || logins > 48 || lookups != 0 {
-			t.Errorf("in a day of tokens that live an hour: %d logins, %d look-ups", logins, lookups)
-		}
-	})
+	for name, tt := range map[string]struct {
+		ttl, maxTTL, every, span time.Duration
+		least, most, renewals    int // least and most are logins
+	}{
+		"renewed for 4 hours": {time.Hour, 4 * time.Hour, 10 * time.Minute, 24 * time.Hour, 6, 12, 24},
+		"not renewable":       {time.Hour, 0, 10 * time.Minute, 24 * time.Hour, 24, 48, 0},
+		"of seconds":          {3 * time.Second, 5 * time.Second, 500 * time.Millisecond, 5 * time.Minute, 1, 200, 0},
+	} {
+		inBubble(t, func(t *testing.T, v *fakeVault) {
+			v.ttl, v.maxTTL = tt.ttl, tt.maxTTL
+			c := v.client(appRole)
+			run(t, c)
+			for range tt.span / tt.every {
+				mustRead(t, c)
+				time.Sleep(tt.every)
+			}
+			if logins, renewals, lookups, _ := v.counts(); logins < tt.least || logins > tt.most || renewals < tt.renewals || lookups != 0 {
+				t.Errorf("%s: %d logins, %d renewals, %d look-ups", name, logins, renewals, lookups)
+			}
+		})
+	}
 }
 
 func TestARevokedTokenIsReplacedWithoutAFailedRequest(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
+	inBubble(t, func(t *testing.T, v *fakeVault) {
 		c := v.client(appRole)
 		run(t, c)
 		mustRead(t, c)
 		for range 5 {
 			time.Sleep(2 * time.Minute)
 			v.revokeAll()
-			var wg sync.WaitGroup
-			for range 50 {
-				wg.Go(func() {
-					if err := read(t, c); err != nil {
-						t.Error(err)
-					}
-				})
-			}
-			wg.Wait()
+			readAtOnce(t, c, 50)()
 		}
 		if logins, _, lookups, _ := v.counts(); logins != 6 || lookups != 5 {
 			t.Errorf("5 revocations took %d logins and %d look-ups", logins, lookups)
@@ -140,8 +126,7 @@ func TestARevokedTokenIsReplacedWithoutAFailedRequest(t *testing.T) {
 }
 
 func TestARefusalByPolicyDoesNotLogInAgain(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
+	inBubble(t, func(t *testing.T, v *fakeVault) {
 		v.answer = func(w http.ResponseWriter, _ *http.Request) { deny(w) }
 		c := v.client(appRole)
 		run(t, c)
@@ -160,8 +145,7 @@ func TestARefusalByPolicyDoesNotLogInAgain(t *testing.T) {
 }
 
 func TestATokenThatMayNotLookItselfUpDoesNotMakeAStormOfLogins(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
+	inBubble(t, func(t *testing.T, v *fakeVault) {
 		v.noLookup = true
 		v.answer = func(w http.ResponseWriter, _ *http.Request) { deny(w) }
 		c := v.client(appRole)
@@ -179,29 +163,23 @@ func TestATokenThatMayNotLookItselfUpDoesNotMakeAStormOfLogins(t *testing.T) {
 }
 
 func TestLoginsBackOffWhileVaultIsDown(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
+	inBubble(t, func(t *testing.T, v *fakeVault) {
 		c := v.client(appRole)
 		run(t, c)
 		mustRead(t, c)
-		v.mu.Lock()
-		v.down = true
-		v.mu.Unlock()
+		v.set(func() { v.down = true })
 		if err := read(t, c); !vaultclient.IsUnavailable(err) || !strings.Contains(err.Error(), "read apikeys/static-creds/acme: dial tcp: connection refused") {
 			t.Errorf("a Vault that is down is: %v", err)
 		}
 		time.Sleep(2 * time.Hour) // the token has expired
-		v.mu.Lock()
-		v.down = false
-		v.mu.Unlock()
+		v.set(func() { v.down = false })
 		time.Sleep(31 * time.Second)
 		mustRead(t, c)
 	})
 }
 
 func TestKubernetesReadsTheJWTAnewForEachLogin(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
+	inBubble(t, func(t *testing.T, v *fakeVault) {
 		file := filepath.Join(t.TempDir(), "token")
 		write(t, file, "jwt-1\n")
 		c := v.client(vaultclient.Kubernetes{Role: "web", TokenFile: file})
@@ -218,8 +196,7 @@ func TestKubernetesReadsTheJWTAnewForEachLogin(t *testing.T) {
 }
 
 func TestATokenFileIsReadAgainWhenItChanges(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
+	inBubble(t, func(t *testing.T, v *fakeVault) {
 		file := filepath.Join(t.TempDir(), "sink")
 		c := v.client(vaultclient.TokenFile(file))
 		run(t, c)
@@ -249,11 +226,9 @@ func TestATokenFileIsReadAgainWhenItChanges(t *testing.T) {
 }
 
 func TestAStaticTokenIsRenewedAndItsDeathIsFinal(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
+	inBubble(t, func(t *testing.T, v *fakeVault) {
 		v.maxTTL = 24 * time.Hour
-		v.issue("hvs.static")
-		c := v.client(vaultclient.Token("hvs.static"))
+		c := v.static()
 		mustRead(t, c) // this needs no Run
 		run(t, c)
 		time.Sleep(20 * time.Hour)
@@ -281,6 +256,13 @@ func TestTheTokenOfTheEnvironment(t *testing.T) {
 	}
 }
 
+func status(code int, body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(code)
+		_, _ = io.WriteString(w, body)
+	}
+}
+
 func TestAnswersAreBoundedAndTheirTextIsNotRepeated(t *testing.T) {
 	t.Setenv("VAULT_TOKEN", "")
 	const secret = "s3cr3t-in-the-answer"
@@ -291,12 +273,6 @@ func TestAnswersAreBoundedAndTheirTextIsNotRepeated(t *testing.T) {
 			_, _ = io.WriteString(w, strings.Repeat("a", 1<<16))
 		}
 		_, _ = io.WriteString(w, `"]}`)
-	}
-	status := func(code int, body string) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) {
-			w.WriteHeader(code)
-			_, _ = io.WriteString(w, body)
-		}
 	}
 	for name, test := range map[string]struct {
 		answer             http.HandlerFunc
@@ -317,9 +293,8 @@ func TestAnswersAreBoundedAndTheirTextIsNotRepeated(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := newFakeVault(t)
-			v.issue("hvs.static")
 			v.answer = test.answer
-			c := v.client(vaultclient.Token("hvs.static"))
+			c := v.static()
 			var out colour
 			check := func(op string, err error, want string, unavailable bool) {
 				t.Helper()
@@ -355,21 +330,12 @@ func TestRequestsAreWhatVaultExpects(t *testing.T) {
 		got = append(got, r.Method+" "+r.URL.String()+" "+r.Header.Get("X-Vault-Namespace")+" "+string(body))
 		_, _ = io.WriteString(w, `{"data":{"keys":["a","b"]}}`)
 	}
-	c, err := vaultclient.New(vaultclient.Config{
+	c := newClient(t, vaultclient.Config{
 		Address: "http://vault.test:8200", Namespace: "team", Mount: "/teams/keys/", Auth: vaultclient.Token("hvs.static"), Transport: v,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Read(t.Context(), "sync", url.Values{"seq": {"7"}}, nil); err != nil {
-		t.Error(err)
-	}
-	if err := c.Write(t.Context(), "usage", map[string]int{"sequence": 1}, nil); err != nil {
-		t.Error(err)
-	}
-	if err := c.Write(t.Context(), "sweep", nil, nil); err != nil {
-		t.Error(err)
-	}
+	must(t, c.Read(t.Context(), "sync", url.Values{"seq": {"7"}}, nil))
+	must(t, c.Write(t.Context(), "usage", map[string]int{"sequence": 1}, nil))
+	must(t, c.Write(t.Context(), "sweep", nil, nil))
 	keys, err := c.List(t.Context(), "verifiers", url.Values{"limit": {"2"}})
 	if err != nil || strings.Join(keys, " ") != "a b" {
 		t.Errorf("listed %v, %v", keys, err)
@@ -383,10 +349,7 @@ func TestRequestsAreWhatVaultExpects(t *testing.T) {
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	v.answer = func(w http.ResponseWriter, _ *http.Request) {
-		w.WriteHeader(404)
-		_, _ = io.WriteString(w, `{"errors":[]}`)
-	}
+	v.answer = status(404, `{"errors":[]}`)
 	if keys, err := c.List(t.Context(), "verifiers", nil); err != nil || len(keys) != 0 {
 		t.Errorf("listed nothing as %v, %v", keys, err)
 	}
@@ -408,10 +371,7 @@ func TestLongAnswersArriveWhole(t *testing.T) {
 		_, _ = io.WriteString(w, long+`"}}`)
 	}))
 	t.Cleanup(server.Close)
-	c, err := vaultclient.New(vaultclient.Config{Address: server.URL, Auth: vaultclient.Anonymous{}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := newClient(t, vaultclient.Config{Address: server.URL, Auth: vaultclient.Anonymous{}})
 	for name, ask := range map[string]func(out any) error{
 		"read":  func(out any) error { return c.Read(t.Context(), "x", nil, out) },
 		"write": func(out any) error { return c.Write(t.Context(), "x", nil, out) },
@@ -424,36 +384,24 @@ func TestLongAnswersArriveWhole(t *testing.T) {
 }
 
 func TestTLSByVaultsEnvironment(t *testing.T) {
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, `{"data":{"colour":"crimson"}}`)
-	}))
+	server := httptest.NewUnstartedServer(http.HandlerFunc(crimson))
 	server.Config.ErrorLog = log.New(io.Discard, "", 0) // it would log that clients do not trust it
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	write(t, ca, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
 	t.Setenv("VAULT_ADDR", server.URL)
-	ask := func() error {
-		c, err := vaultclient.New(vaultclient.Config{Auth: vaultclient.Anonymous{}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return read(t, c)
-	}
+	ask := func() error { return read(t, newClient(t, vaultclient.Config{Auth: vaultclient.Anonymous{}})) }
 	if err := ask(); !vaultclient.IsUnavailable(err) || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("without a CA: %v", err)
 	}
 	t.Run("skip", func(t *testing.T) {
 		t.Setenv("VAULT_SKIP_VERIFY", "true")
-		if err := ask(); err != nil {
-			t.Error(err)
-		}
+		must(t, ask())
 	})
 	t.Run("CA", func(t *testing.T) {
 		t.Setenv("VAULT_CACERT", ca)
-		if err := ask(); err != nil {
-			t.Error(err)
-		}
+		must(t, ask())
 		t.Setenv("VAULT_TLS_SERVER_NAME", "vault.invalid")
 		if err := ask(); err == nil {
 			t.Error("the name of the server is not checked")
@@ -533,9 +481,7 @@ func TestAConnectionThatIsLostWithoutAWordIsReplaced(t *testing.T) {
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	path := &silenced{Listener: listener, to: server.Listener.Addr().String()}
 	go path.run()
 	t.Cleanup(func() {
@@ -548,12 +494,9 @@ func TestAConnectionThatIsLostWithoutAWordIsReplaced(t *testing.T) {
 	})
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	write(t, ca, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
-	c, err := vaultclient.New(vaultclient.Config{
+	c := newClient(t, vaultclient.Config{
 		Address: "https://" + listener.Addr().String(), Auth: vaultclient.Anonymous{}, Timeout: time.Second, TLS: &api.TLSConfig{CACert: ca},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	mustRead(t, c)
 	if n := path.lose(); n != 1 {
 		t.Fatalf("%d connections", n)
@@ -567,11 +510,9 @@ func TestAConnectionThatIsLostWithoutAWordIsReplaced(t *testing.T) {
 }
 
 func TestAHangingVaultIsUnavailableWhenTheTimeoutIsOver(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
-		v.issue("hvs.static")
+	inBubble(t, func(t *testing.T, v *fakeVault) {
 		v.answer = func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
-		c := v.client(vaultclient.Token("hvs.static"))
+		c := v.static()
 		began := time.Now()
 		err := read(t, c)
 		if took := time.Since(began); took != vaultclient.DefaultTimeout || !vaultclient.IsUnavailable(err) {
@@ -601,11 +542,7 @@ func TestBadConfigurationSaysWhatIsWrong(t *testing.T) {
 
 func write(t testing.TB, file, content string) {
 	t.Helper()
-	next := file + ".new"
-	if err := os.WriteFile(next, []byte(content), 0o600); err != nil {
-		t.Error(err)
-	}
-	if err := os.Rename(next, file); err != nil {
+	if err := errors.Join(os.WriteFile(file+".new", []byte(content), 0o600), os.Rename(file+".new", file)); err != nil {
 		t.Error(err)
 	}
 }

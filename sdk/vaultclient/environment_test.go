@@ -36,10 +36,7 @@ func asked(t *testing.T, v *fakeVault, address string) string {
 		got = r.URL.Scheme + "://" + r.URL.Host + " " + r.Header.Get("X-Vault-Namespace") + " " + r.Header.Get("X-Vault-Token")
 		_, _ = io.WriteString(w, `{"data":{"colour":"crimson"}}`)
 	}
-	c, err := vaultclient.New(vaultclient.Config{Address: address, Transport: v})
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := newClient(t, vaultclient.Config{Address: address, Transport: v})
 	mustRead(t, c)
 	return got
 }
@@ -139,9 +136,7 @@ func TestTheTokenOfWhoHasLoggedIn(t *testing.T) {
 	write(t, filepath.Join(home, ".vault-token"), "hvs.stored\n")
 	check("hvs.stored")
 	helper := filepath.Join(home, "helper")
-	if err := os.WriteFile(helper, []byte("#!/bin/sh\n[ \"$1\" = get ] && printf hvs.helper\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(helper, []byte("#!/bin/sh\n[ \"$1\" = get ] && printf hvs.helper\n"), 0o700))
 	write(t, filepath.Join(home, ".vault"), "token_helper = \""+helper+"\"\n")
 	check("hvs.helper")
 	elsewhere := filepath.Join(home, "elsewhere")
@@ -160,8 +155,7 @@ func TestWhoLogsInAnewIsFollowed(t *testing.T) {
 	for _, order := range []string{"run expire login read", "run expire read login", "expire login read run", "expire read run login"} {
 		t.Run(order, func(t *testing.T) {
 			write(t, file, "hvs.first")
-			inBubble(t, func(t *testing.T) {
-				v := newFakeVault(t)
+			inBubble(t, func(t *testing.T, v *fakeVault) {
 				v.issue("hvs.first")
 				var c *vaultclient.Client
 				var err error
@@ -174,9 +168,7 @@ func TestWhoLogsInAnewIsFollowed(t *testing.T) {
 							mustRead(t, c)
 							v.revokeAll()
 						case "login":
-							v.mu.Lock()
-							v.issue("hvs.second")
-							v.mu.Unlock()
+							v.set(func() { v.issue("hvs.second") })
 							write(t, file, "hvs.second")
 						}
 						synctest.Wait()
@@ -190,9 +182,7 @@ func TestWhoLogsInAnewIsFollowed(t *testing.T) {
 					}
 					return v.RoundTrip(r)
 				})})
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				happen(before)
 				reading.Store(true)
 				mustRead(t, c)
@@ -210,7 +200,6 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) { return t
 func TestABodyFollowsARedirect(t *testing.T) {
 	t.Setenv("VAULT_TOKEN", "")
 	v := newFakeVault(t)
-	v.issue("hvs.static")
 	var got string
 	v.answer = func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Host != "active.test:8200" {
@@ -223,7 +212,7 @@ func TestABodyFollowsARedirect(t *testing.T) {
 		_, _ = io.WriteString(w, `{"data":{"colour":"crimson"}}`)
 	}
 	var out colour
-	if err := v.client(vaultclient.Token("hvs.static")).Write(t.Context(), "claim", map[string]string{"code": "a<b"}, &out); err != nil || out.Colour != "crimson" {
+	if err := v.static().Write(t.Context(), "claim", map[string]string{"code": "a<b"}, &out); err != nil || out.Colour != "crimson" {
 		t.Errorf("answered %+v, %v", out, err)
 	}
 	if want := `PUT /v1/apikeys/claim {"code":"a\u003cb"}`; got != want {

@@ -45,19 +45,38 @@ type fakeVault struct {
 func newFakeVault(t testing.TB) *fakeVault {
 	return &fakeVault{
 		t: t, ttl: time.Hour, born: map[string]time.Time{}, dies: map[string]time.Time{},
-		answer: func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = io.WriteString(w, `{"data":{"colour":"crimson"}}`)
-		},
+		answer: crimson,
 	}
 }
 
 func (v *fakeVault) client(auth vaultclient.Auth) *vaultclient.Client {
 	v.t.Helper()
-	c, err := vaultclient.New(vaultclient.Config{Address: "http://vault.test:8200", Auth: auth, Transport: v})
-	if err != nil {
-		v.t.Fatal(err)
-	}
+	return newClient(v.t, vaultclient.Config{Address: "http://vault.test:8200", Auth: auth, Transport: v})
+}
+
+// static returns a client with a valid token of its own.
+func (v *fakeVault) static() *vaultclient.Client {
+	v.t.Helper()
+	v.issue("hvs.static")
+	return v.client(vaultclient.Token("hvs.static"))
+}
+
+func newClient(t testing.TB, config vaultclient.Config) *vaultclient.Client {
+	t.Helper()
+	c, err := vaultclient.New(config)
+	must(t, err)
 	return c
+}
+
+// set changes the Vault while a client runs.
+func (v *fakeVault) set(change func()) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	change()
+}
+
+func crimson(w http.ResponseWriter, _ *http.Request) {
+	_, _ = io.WriteString(w, `{"data":{"colour":"crimson"}}`)
 }
 
 // run runs a client until the test ends.
@@ -192,11 +211,7 @@ func (v *fakeVault) alive(token string) bool {
 	return ok && time.Now().Before(dies)
 }
 
-func (v *fakeVault) revokeAll() {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	clear(v.dies)
-}
+func (v *fakeVault) revokeAll() { v.set(func() { clear(v.dies) }) }
 
 func (v *fakeVault) replyAuth(w http.ResponseWriter, token string) {
 	reply(w, map[string]any{"auth": map[string]any{
@@ -222,9 +237,17 @@ func (v *fakeVault) counts() (logins, renewals, lookups, served int) {
 
 var appRole = vaultclient.AppRole{RoleID: "role", SecretID: "s3cret"}
 
-// inBubble runs a test with a clock that moves on when all goroutines wait.
-func inBubble(t *testing.T, test func(t *testing.T)) {
+// inBubble runs a test with a Vault of its own, and a clock that moves on when all goroutines wait.
+func inBubble(t *testing.T, test func(t *testing.T, v *fakeVault)) {
 	t.Helper()
 	t.Setenv("VAULT_TOKEN", "") // not the token of the developer
-	synctest.Test(t, test)
+	synctest.Test(t, func(t *testing.T) { test(t, newFakeVault(t)) })
+}
+
+// must ends the test if there is an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

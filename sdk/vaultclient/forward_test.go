@@ -22,10 +22,7 @@ func TestForwardReturnsVaultsOwnAnswer(t *testing.T) {
 		w.WriteHeader(want)
 		_, _ = io.WriteString(w, `{"errors":["as it is"]} `)
 	}))
-	c, err := vaultclient.New(vaultclient.Config{Address: srv.URL, Auth: vaultclient.Token("its-own")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := newClient(t, vaultclient.Config{Address: srv.URL, Auth: vaultclient.Token("its-own")})
 	for _, want = range []int{http.StatusOK, http.StatusBadRequest, http.StatusForbidden, http.StatusTooManyRequests} {
 		status, answer, err := c.Forward(t.Context(), "claim", []byte(`{"code":"x"}`), "192.0.2.7")
 		if err != nil || status != want || string(answer) != `{"errors":["as it is"]} ` {

@@ -20,8 +20,7 @@ import (
 // TestARefusedLoginIsNotRepeated checks that a dead secret id is sent only every 15 minutes, and a new
 // one at once. Vault would lock out everybody who has the same role.
 func TestARefusedLoginIsNotRepeated(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
+	inBubble(t, func(t *testing.T, v *fakeVault) {
 		file := filepath.Join(t.TempDir(), "secret-id")
 		write(t, file, "s3cret\n")
 		c, logged := v.logged(vaultclient.AppRole{RoleID: "role", SecretIDFile: file})
@@ -48,8 +47,7 @@ func TestARefusedLoginIsNotRepeated(t *testing.T) {
 
 // TestARefusedSecretIDWithoutAFileIsTriedRarely checks that 5 refused logins never come together.
 func TestARefusedSecretIDWithoutAFileIsTriedRarely(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
+	inBubble(t, func(t *testing.T, v *fakeVault) {
 		t.Setenv("SECRET_ID", "dead")
 		c, logged := v.logged(vaultclient.AppRole{RoleID: "role", SecretIDEnv: "SECRET_ID"})
 		run(t, c)
@@ -61,48 +59,33 @@ func TestARefusedSecretIDWithoutAFileIsTriedRarely(t *testing.T) {
 	})
 }
 
-// TestOnlyVaultRefusesALogin checks that a 400 of another server, such as one that expects TLS, does
-// not count as a refused secret id. The login is repeated.
-func TestOnlyVaultRefusesALogin(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
-		v.other = "Client sent an HTTP request to an HTTPS server.\n"
-		file := filepath.Join(t.TempDir(), "secret-id")
-		write(t, file, "s3cret")
-		c, logged := v.logged(vaultclient.AppRole{RoleID: "role", SecretIDFile: file})
-		run(t, c)
-		time.Sleep(time.Minute)
-		synctest.Wait()
-		if got := logged.String(); strings.Contains(got, "login refused") || !strings.Contains(got, "vault answered 400") {
-			t.Errorf("the log says:\n%s", got)
-		}
-		v.mu.Lock()
-		v.other = ""
-		v.mu.Unlock()
-		time.Sleep(31 * time.Second)
-		mustRead(t, c)
-	})
-}
-
-// TestALockoutIsNamed checks that a client that is locked out says so, and goes on by itself when
-// that is over.
-func TestALockoutIsNamed(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
-		v.locked = true
-		c, logged := v.logged(appRole)
-		run(t, c)
-		time.Sleep(time.Minute)
-		synctest.Wait()
-		if want := "login refused: permission denied; 403 may be Vault's user lockout: see sys/locked-users"; !strings.Contains(logged.String(), want) {
-			t.Errorf("the log does not say %q:\n%s", want, logged)
-		}
-		v.mu.Lock()
-		v.locked = false
-		v.mu.Unlock()
-		time.Sleep(31 * time.Second)
-		mustRead(t, c)
-	})
+// TestALoginIsRepeatedUnlessItsSecretIDIsRefused checks that a client says what is in its way, and goes on
+// by itself when that is over.
+func TestALoginIsRepeatedUnlessItsSecretIDIsRefused(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "secret-id")
+	write(t, file, "s3cret")
+	for says, tt := range map[string]struct {
+		auth  vaultclient.Auth
+		other string
+	}{
+		// A 400 of another server, such as one that expects TLS, does not count as a refused secret id.
+		"vault answered 400": {vaultclient.AppRole{RoleID: "role", SecretIDFile: file}, "Client sent an HTTP request to an HTTPS server.\n"},
+		"login refused: permission denied; 403 may be Vault's user lockout: see sys/locked-users": {appRole, ""},
+	} {
+		inBubble(t, func(t *testing.T, v *fakeVault) {
+			v.other, v.locked = tt.other, tt.other == ""
+			c, logged := v.logged(tt.auth)
+			run(t, c)
+			time.Sleep(time.Minute)
+			synctest.Wait()
+			if got := logged.String(); !strings.Contains(got, says) || strings.Contains(got, "login refused") != v.locked {
+				t.Errorf("want %q, and the log says:\n%s", says, got)
+			}
+			v.set(func() { v.other, v.locked = "", false })
+			time.Sleep(31 * time.Second)
+			mustRead(t, c)
+		})
+	}
 }
 
 // TestAMisplacedAPIKeyIsNotShown checks that no error repeats an API key that stands where a name
@@ -111,8 +94,7 @@ func TestAMisplacedAPIKeyIsNotShown(t *testing.T) {
 	nobodyAtHome(t)
 	const key = "shop_live_0aB3dE6gH9jK_0123456789abcdefghijABCDEFGHIJ012345"
 	v := newFakeVault(t)
-	v.issue("hvs.static")
-	c := v.client(vaultclient.Token("hvs.static"))
+	c := v.static()
 	errs := map[string]error{
 		"read":  c.Read(t.Context(), "static-creds/"+key, nil, nil),
 		"write": c.Write(t.Context(), key, nil, nil),
@@ -138,10 +120,7 @@ func TestAMisplacedAPIKeyIsNotShown(t *testing.T) {
 func (v *fakeVault) logged(auth vaultclient.Auth) (*vaultclient.Client, *sharedLog) {
 	v.t.Helper()
 	logged := &sharedLog{}
-	c, err := vaultclient.New(vaultclient.Config{Address: "http://vault.test:8200", Auth: auth, Transport: v, Logger: slog.New(slog.NewTextHandler(logged, nil))})
-	if err != nil {
-		v.t.Fatal(err)
-	}
+	c := newClient(v.t, vaultclient.Config{Address: "http://vault.test:8200", Auth: auth, Transport: v, Logger: slog.New(slog.NewTextHandler(logged, nil))})
 	return c, logged
 }
 
@@ -153,11 +132,7 @@ func TestAnErrorNamesWhatMayBeWrong(t *testing.T) {
 	t.Setenv("VAULT_HTTP_PROXY", proxy.URL)
 	ask := func(c vaultclient.Config) string {
 		c.Auth = vaultclient.Token("hvs.static")
-		client, err := vaultclient.New(c)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return client.Read(t.Context(), "info", nil, nil).Error()
+		return newClient(t, c).Read(t.Context(), "info", nil, nil).Error()
 	}
 	if got, want := ask(vaultclient.Config{Address: "http://vault.test:8200"}), "vault answered 502: this may be the answer of the proxy "+strings.TrimPrefix(proxy.URL, "http://"); !strings.Contains(got, want) {
 		t.Errorf("an error page of a proxy: %s", got)

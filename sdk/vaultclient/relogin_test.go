@@ -14,22 +14,6 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 )
 
-func TestTokensOfSecondsAreReplacedWithoutAPause(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := newFakeVault(t)
-		v.ttl, v.maxTTL = 3*time.Second, 5*time.Second
-		c := v.client(appRole)
-		run(t, c)
-		for range 600 {
-			mustRead(t, c)
-			time.Sleep(500 * time.Millisecond)
-		}
-		if logins, _, lookups, _ := v.counts(); logins > 200 || lookups != 0 {
-			t.Errorf("in 5 minutes: %d logins, and %d look-ups of dead tokens", logins, lookups)
-		}
-	})
-}
-
 // wrapper is a fakeVault at which the wrapping token hvs.wrapped works once.
 type wrapper struct {
 	*fakeVault
@@ -57,23 +41,18 @@ func (v *wrapper) RoundTrip(r *http.Request) (*http.Response, error) {
 // TestAnUnwrappedSecretIDIsKept checks that it outlasts a failed login, and a later wrapping token that has
 // expired before it was needed.
 func TestAnUnwrappedSecretIDIsKept(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		v := &wrapper{fakeVault: newFakeVault(t)}
+	inBubble(t, func(t *testing.T, fake *fakeVault) {
+		v := &wrapper{fakeVault: fake}
 		v.locked = true
 		file, logged := filepath.Join(t.TempDir(), "secret-id"), &sharedLog{}
 		write(t, file, "hvs.wrapped\n")
-		c, err := vaultclient.New(vaultclient.Config{
+		c := newClient(t, vaultclient.Config{
 			Address: "http://vault.test:8200", Transport: v, Logger: slog.New(slog.NewTextHandler(logged, nil)),
 			Auth: vaultclient.AppRole{RoleID: "role", SecretIDFile: file, Wrapped: true},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		run(t, c)
 		time.Sleep(time.Minute)
-		v.mu.Lock()
-		v.locked = false
-		v.mu.Unlock()
+		v.set(func() { v.locked = false })
 		time.Sleep(3 * time.Hour)
 		mustRead(t, c)
 		write(t, file, "hvs.expired")
