@@ -308,9 +308,6 @@ func TestDigestIsSHA256OfTheWholeString(t *testing.T) {
 		if d != want || d.Hex() != hex.EncodeToString(want[:]) || d.Fingerprint() != d.Hex()[:12] {
 			t.Fatal("wrong digest")
 		}
-		if got := fmt.Sprintf("%v %s %+v", d, d, d); got != strings.Repeat(" "+d.Fingerprint(), 3)[1:] {
-			t.Fatalf("it prints as %s", got)
-		}
 		back, err := token.ParseDigest(strings.ToUpper(d.Hex()))
 		if err != nil || !back.Equal(d) {
 			t.Fatalf("%v, %v", back, err)
@@ -349,6 +346,15 @@ func TestDigestInJSON(t *testing.T) {
 	}
 	if err := json.Unmarshal([]byte(`{"d":"00"}`), &back); !errors.Is(err, token.ErrMalformedDigest) || back.D != d {
 		t.Errorf("a refused text changed the digest: %v", err)
+	}
+}
+
+func TestADigestPrintsAsItsFingerprint(t *testing.T) {
+	d := token.Sum("x")
+	for _, verb := range []string{"%v", "%s", "%+v"} {
+		if got := fmt.Sprintf(verb, d); got != d.Fingerprint() {
+			t.Errorf("%s: %s", verb, got)
+		}
 	}
 }
 

@@ -3,7 +3,6 @@
 package vaultclient_test
 
 import (
-	"context"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -102,18 +101,19 @@ func TestAMisplacedAPIKeyIsNotShown(t *testing.T) {
 	_, errs["a mount"] = vaultclient.New(vaultclient.Config{Mount: key, Auth: appRole})
 	_, errs["an address"] = vaultclient.New(vaultclient.Config{Address: "http://127.0.0.1:1/" + key, Auth: appRole})
 	_, errs["an auth mount"] = vaultclient.New(vaultclient.Config{Auth: vaultclient.AppRole{Mount: key, RoleID: "r", SecretID: "s"}})
-	file, logged := v.logged(vaultclient.TokenFile(key))
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	_ = file.Run(ctx) // until ctx ends
 	for what, err := range errs {
 		if err == nil || strings.Contains(err.Error(), "0aB3dE6gH9jK") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if got := logged.String(); !strings.Contains(got, "where the name of a file belongs") || strings.Contains(got, "0aB3dE6gH9jK") {
-		t.Errorf("the log of a token file says %s", got)
-	}
+	inBubble(t, func(t *testing.T, v *fakeVault) {
+		file, logged := v.logged(vaultclient.TokenFile(key))
+		run(t, file)
+		synctest.Wait()
+		if got := logged.String(); !strings.Contains(got, "where the name of a file belongs") || strings.Contains(got, "0aB3dE6gH9jK") {
+			t.Errorf("the log of a token file says %s", got)
+		}
+	})
 }
 
 // logged returns a client and its log.
