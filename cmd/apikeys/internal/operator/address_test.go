@@ -13,26 +13,14 @@ import (
 func TestAWrongAddressIsNotAVaultThatIsAway(t *testing.T) {
 	asked := vault(t, map[string]any{"inventory": inventory()})
 	const rule = " must be the URL of Vault, such as https://vault.example.com:8200"
-	for address, says := range map[string]string{
-		"localhost:8200":             "VAULT_ADDR" + rule,
-		"127.0.0.1:8200":             "VAULT_ADDR" + rule,
-		"ftp://me:secret@vault:8200": "VAULT_ADDR" + rule,
-	} {
-		t.Run(address, func(t *testing.T) {
-			t.Setenv("VAULT_ADDR", address)
-			if code, _, errs := typed("keys", ""); code != exitUsage || !strings.Contains(errs, says) || strings.Contains(errs, "secret") {
-				t.Errorf("exit %d, no %q: %s", code, says, errs)
-			}
-		})
+	for _, address := range []string{"localhost:8200", "127.0.0.1:8200", "ftp://me:secret@vault:8200"} {
+		t.Setenv("VAULT_ADDR", address)
+		try(t, "keys").exits(exitUsage).warns("VAULT_ADDR" + rule).omits("secret")
 	}
-	if code, _, errs := typed("keys -address=vault", ""); code != exitUsage || !strings.Contains(errs, "-address"+rule) {
-		t.Errorf("exit %d: %s", code, errs)
-	}
+	try(t, "keys -address=vault").exits(exitUsage).warns("-address" + rule)
 	t.Setenv("VAULT_ADDR", "")
 	t.Setenv("BAO_ADDR", "bao:8200")
-	if code, _, errs := typed("keys", ""); code != exitUsage || !strings.Contains(errs, "BAO_ADDR"+rule) {
-		t.Errorf("exit %d: %s", code, errs)
-	}
+	try(t, "keys").exits(exitUsage).warns("BAO_ADDR" + rule)
 	if n := asked.Load(); n != 0 {
 		t.Errorf("%d requests were sent", n)
 	}

@@ -28,13 +28,9 @@ func TestTheCommandsThatDevPrintsWork(t *testing.T) {
 		t.Skip("SKIP: there is no curl")
 	}
 	tools := t.TempDir() // without a vault, the commands are those for curl
-	if err := os.Symlink(curl, filepath.Join(tools, "curl")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Symlink(curl, filepath.Join(tools, "curl")))
 	bash, err := exec.LookPath("bash")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Setenv("PATH", tools)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -65,17 +61,10 @@ func TestDevLeavesProductionAlone(t *testing.T) {
 	defer production.Close()
 	t.Setenv("VAULT_ADDR", production.URL)
 	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	addr, dir := free.Addr().String(), t.TempDir()
 	_ = free.Close()
-	file := func(name, text string) string {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return filepath.Join(dir, name)
-	}
+	file := func(name, text string) string { return writeFile(t, filepath.Join(dir, name), text) }
 	const key = "test-acme-4f9XbQ7zLm2Rk8Tw"
 	cache := filepath.Join(dir, "gateway.cache")
 	config := file("gateway.hcl", fmt.Sprintf(`
@@ -116,9 +105,7 @@ func TestDevLeavesProductionAlone(t *testing.T) {
 	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/auth", http.NoBody)
 	req.Header = http.Header{"X-Api-Key": {key}, "X-Forwarded-Method": {"GET"}, "X-Forwarded-Uri": {"/"}}
 	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	_ = resp.Body.Close()
 	if got := resp.Header.Get("X-Consumer-Scopes"); got != "orders:read orders:write own" {
 		t.Errorf("the imported key gets %s, with the scopes %q", resp.Status, got)

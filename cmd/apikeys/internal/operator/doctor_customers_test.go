@@ -3,7 +3,6 @@
 package operator
 
 import (
-	"strings"
 	"testing"
 )
 
@@ -14,7 +13,7 @@ func TestDoctorLetsNoImportedKeysRotate(t *testing.T) {
 	imported := func(state string) object {
 		return object{"name": "acme", "role": "partner", "state": state, "imported": true, "current_version": 1, "current_imported": true, "collected": true}
 	}
-	for name, tt := range map[string]struct {
+	for _, tt := range map[string]struct {
 		key     object
 		overlap int
 		want    string
@@ -23,12 +22,7 @@ func TestDoctorLetsNoImportedKeysRotate(t *testing.T) {
 		"imported and blocked": {imported("disabled"), 2592000, "If all clients fetch new keys automatically, this lets them rotate.\n    vault write apikeys/roles/partner rotation_period=90d\n"},
 		"no overlap":           {object{"name": "acme", "role": "partner"}, 0, "If all clients fetch new keys automatically, this lets them rotate.\n    vault write apikeys/roles/partner rotation_period=90d overlap_period=7d\n"},
 	} {
-		world := refusedWorld()
-		world["inventory"] = object{"keys": []any{tt.key}}
-		world["roles/partner"] = object{"enabled": true, "overlap_period": tt.overlap}
-		vault(t, world)
-		if _, out, errs := typed("doctor", ""); !strings.Contains(out, never+tt.want) {
-			t.Errorf("%s: %s\n%s", name, errs, out)
-		}
+		doctorWith(t, object{"inventory": object{"keys": []any{tt.key}}, "roles/partner": object{"enabled": true, "overlap_period": tt.overlap}}).
+			prints(never + tt.want)
 	}
 }

@@ -17,10 +17,7 @@ func TestDoctorTellsWhichKeysEndSoon(t *testing.T) {
 	ending := func(name string, left time.Duration, more object) object {
 		k := object{"name": name, "role": "partner", "state": "active", "current_version": 1, "accepted_versions": []int{1}, "created_time": ago(day), "collected": true,
 			"expire_time": ago(-left), "custom_metadata": object{"contact": "ops@" + name}}
-		for field, value := range more {
-			k[field] = value
-		}
-		return k
+		return with(k, more)
 	}
 	world := map[string]any{
 		"list incidents": object{"keys": []string{}}, "list verifiers": object{"keys": []string{}}, "list webhooks": object{"keys": []string{}}, "list rollovers": object{"keys": []string{}},
@@ -54,7 +51,5 @@ func TestDoctorTellsWhichKeysEndSoon(t *testing.T) {
 		many = append(many, ending(fmt.Sprintf("trial-%02d", i), 5*day-time.Duration(i)*time.Hour, nil))
 	}
 	world["inventory"] = object{"keys": many}
-	if _, out, _ = typed("doctor", ""); !strings.HasPrefix(out, "Good to know:\n30 keys will end within 7 days: trial-29, ") || strings.Count(out, "trial-") != 3 {
-		t.Errorf("of many it says\n%s", out)
-	}
+	try(t, "doctor").printsFirst("Good to know:\n30 keys will end within 7 days: trial-29, ").printsTimes(3, "trial-")
 }

@@ -4,7 +4,6 @@ package operator
 
 import (
 	"fmt"
-	"maps"
 	"net/http"
 	"strings"
 	"testing"
@@ -18,8 +17,7 @@ func leavingAnswer(health, clients string, left time.Duration, more object) obje
 		r["help"], r["extend_period"], r["help_version"], r["help_deadline"] = "extend", 86400, 1, ago(-left)
 		r["attention"] = map[bool]string{true: "now", false: "soon"}[left <= day]
 	}
-	maps.Copy(r, more)
-	return r
+	return with(r, more)
 }
 
 // refusedWorld returns the answers of a Vault whose clients are refused for different reasons.
@@ -35,16 +33,10 @@ func refusedWorld() map[string]any {
 	helps := map[string]string{"DISABLED": "enable", "RETIRED": "extend", "FORBIDDEN_SOURCE": "allow", "INSUFFICIENT_SCOPE": "allow"}
 	add := func(name, code string, by []string, more, key object) {
 		r := object{"attention": "now", "help": helps[code], "extend_period": 86400, "name": name, "role": "partner", "code": code, "refused_by": by, "count": 2, "last_refused_time": ago(time.Minute), "source": "eu", "custom_metadata": object{"contact": "ops@" + name}}
-		for field, value := range more {
-			r[field] = value
-		}
-		refused = append(refused, r)
+		refused = append(refused, with(r, more))
 		k := object{"name": name, "role": "partner", "enabled": true, "current_version": 2, "scopes": []string{"a:read"}, "versions": []any{
 			object{"version": 2, "state": "active"}, object{"version": 1, "state": "retired", "ended_time": ago(time.Hour), "restorable_until": ago(-time.Hour)}}}
-		for field, value := range key {
-			k[field] = value
-		}
-		world["keys/"+name] = k
+		world["keys/"+name] = with(k, key)
 	}
 	add("disabled", "DISABLED", []string{"key"}, nil, object{"enabled": false})
 	add("retired", "RETIRED", []string{"version"}, object{"version": 1}, nil)
@@ -56,60 +48,41 @@ func refusedWorld() map[string]any {
 	return world
 }
 
+// doctorWith runs doctor in refusedWorld, with other answers for some paths.
+func doctorWith(t *testing.T, answers object) outcome {
+	t.Helper()
+	vault(t, with(refusedWorld(), answers))
+	return try(t, "doctor")
+}
+
 // TestDoctorBringsRefusedClientsBack checks that each refused client is named once, with
 // the command that helps, or that shows what refuses it.
 func TestDoctorBringsRefusedClientsBack(t *testing.T) {
 	vault(t, refusedWorld())
-	code, out, errs := typed("doctor", "")
-	for _, want := range []string{
+	try(t, "doctor").exits(exitNeeds).printsTimes(1, "client of retired", "roles/closed",
 		"disabled is refused because it has enabled=false. It was refused 2 times, last from eu at ", "Contact: ops@disabled.\n    vault read apikeys/history/disabled\n",
 		"    vault write apikeys/extend/retired version=1 overlap_period=24h\n",
 		"from 192.0.2.7, which is outside the bound_cidrs of the key and its role partner.", "    vault read apikeys/keys/elsewhere\n",
 		"need a:write, which is not among the scopes of its role partner.", "    vault read apikeys/roles/partner\n",
 		"All keys of the role closed are refused because it has enabled=false. Among their clients are one, two.\n    vault read apikeys/roles/closed\n",
 		"3 keys more were refused in the last day. This shows those that still are.\n    apikeys keys -refused\n",
-	} {
-		if strings.Count(out, want) != 1 {
-			t.Errorf("%d times %q", strings.Count(out, want), want)
-		}
-	}
-	if code != exitNeeds || strings.Count(out, "client of retired") != 1 || strings.Count(out, "roles/closed") != 1 {
-		t.Errorf("exit %d, %s\n%s", code, errs, out)
-	}
-	if strings.Contains(out, "known since") {
-		t.Errorf("the plugin has run for two days:\n%s", out)
-	}
-	if _, out, _ := typed("keys -refused -role=closed", ""); strings.Count(out, "\n") != 3 || !strings.Contains(out, "one   closed  disabled  ") {
-		t.Errorf("keys are\n%s", out)
-	}
+	).omits("known since") // the plugin has run for two days
+	try(t, "keys -refused -role=closed").printsTimes(3, "\n").prints("one   closed  disabled  ")
 }
 
 // TestDoctorSaysSinceWhenRefusalsAreKnown checks that doctor says so even if it lists
 // refused clients, because others may have been refused before the plugin started.
 func TestDoctorSaysSinceWhenRefusalsAreKnown(t *testing.T) {
-	world := refusedWorld()
-	world["refusals"] = object{"known_since": ago(time.Hour), "keys": []any{object{"name": "disabled", "role": "partner", "code": "DISABLED", "refused_by": []string{"key"}, "count": 1, "last_refused_time": ago(time.Minute)}}}
-	vault(t, world)
-	if _, out, errs := typed("doctor", ""); strings.Count(out, "\nRefused clients are known since ") != 1 {
-		t.Errorf("%s\n%s", errs, out)
-	}
+	refused := object{"name": "disabled", "role": "partner", "code": "DISABLED", "refused_by": []string{"key"}, "count": 1, "last_refused_time": ago(time.Minute)}
+	doctorWith(t, object{"refusals": object{"known_since": ago(time.Hour), "keys": []any{refused}}}).printsTimes(1, "\nRefused clients are known since ")
 }
 
 // TestDoctorSaysWhenNothingCanBeStored checks that this is the first finding, and that nothing is said of
 // it to be well.
 func TestDoctorSaysWhenNothingCanBeStored(t *testing.T) {
-	world := refusedWorld()
-	world["info"] = object{"schema": 1, "read_only": true}
-	vault(t, world)
-	code, out, errs := typed("doctor", "")
-	if code != exitNeeds || !strings.HasPrefix(out, "The plugin cannot store anything") || strings.Count(out, "    vault operator step-down\n") != 1 {
-		t.Errorf("exit %d, %s\n%s", code, errs, out)
-	}
-	world["info"] = object{"schema": 1}
-	vault(t, world)
-	if _, out, errs := typed("doctor", ""); strings.Contains(out, "store") || strings.Contains(out, "storage") {
-		t.Errorf("%s\n%s", errs, out)
-	}
+	doctorWith(t, object{"info": object{"schema": 1, "read_only": true}}).exits(exitNeeds).
+		printsFirst("The plugin cannot store anything").printsTimes(1, "    vault operator step-down\n")
+	doctorWith(t, object{"info": object{"schema": 1}}).omits("store", "storage")
 }
 
 // TestDoctorSaysWhyAWebhookFails checks that the reason is that of the last delivery that
@@ -119,14 +92,10 @@ func TestDoctorSaysWhyAWebhookFails(t *testing.T) {
 		"connect": "its receiver cannot be reached. 1 event waits.", "status 500": "its receiver responds with status 500. 1 event waits.",
 		"bad_answer": "the result is bad_answer. 1 event waits.",
 	} {
-		world := refusedWorld()
-		world["list webhooks"] = object{"keys": []string{"pager"}}
-		world["webhooks/pager"] = object{"name": "pager", "enabled": true, "pending": 1, "failing_since": ago(time.Hour),
+		pager := object{"name": "pager", "enabled": true, "pending": 1, "failing_since": ago(time.Hour),
 			"deliveries": []any{object{"result": "delivered"}, object{"result": result}, object{"result": "timeout"}}}
-		vault(t, world)
-		if _, out, errs := typed("doctor", ""); !strings.Contains(out, want) || !strings.Contains(out, "    vault write -force apikeys/webhooks/pager/test\n") {
-			t.Errorf("no %q: %s\n%s", want, errs, out)
-		}
+		doctorWith(t, object{"list webhooks": object{"keys": []string{"pager"}}, "webhooks/pager": pager}).
+			prints(want, "    vault write -force apikeys/webhooks/pager/test\n")
 	}
 }
 
@@ -143,15 +112,12 @@ func TestDoctorTrustsNoWebhookAfterARestart(t *testing.T) {
 		"nothing waits":         {0, []any{}, false},
 		"it has delivered some": {2, []any{object{"result": "delivered"}}, false},
 	} {
-		world := refusedWorld()
-		world["list webhooks"] = object{"keys": []string{"pager"}}
-		world["webhooks/pager"] = object{"name": "pager", "enabled": true, "pending": tt.pending, "deliveries": tt.deliveries}
-		vault(t, world)
-		_, out, errs := typed("doctor", "")
+		pager := object{"name": "pager", "enabled": true, "pending": tt.pending, "deliveries": tt.deliveries}
+		out := doctorWith(t, object{"list webhooks": object{"keys": []string{"pager"}}, "webhooks/pager": pager}).out
 		says := strings.Contains(out, "The webhook pager has delivered nothing since the plugin started, and 2 events wait: ") &&
 			strings.Contains(out, "    vault write -force apikeys/webhooks/pager/test\n")
 		if says != tt.silent || strings.Contains(out, "all webhooks work") == tt.silent {
-			t.Errorf("%s: %s\n%s", name, errs, out)
+			t.Errorf("%s: %s", name, out)
 		}
 	}
 }
@@ -176,10 +142,7 @@ func TestDoctorReadsNotEachOfManyRollovers(t *testing.T) {
 	}
 	world["list rollovers"], world["inventory"] = object{"keys": names, "health": object{"at_risk": 1, "on_track": 2999}}, object{"keys": keys}
 	asked := vault(t, world)
-	code, out, errs := typed("doctor", "")
-	if code != exitNeeds || !strings.Contains(out, "A client of key-0000 used version 1 last and will be refused") || !strings.Contains(out, "Version 2 of key-0008") {
-		t.Errorf("exit %d, %s\n%s", code, errs, out)
-	}
+	try(t, "doctor").exits(exitNeeds).prints("A client of key-0000 used version 1 last and will be refused", "Version 2 of key-0008")
 	if n := asked.Load(); n > 13 {
 		t.Errorf("it has asked %d times", n)
 	}
@@ -194,11 +157,9 @@ func TestDoctorWithVersion010(t *testing.T) {
 		names[i] = fmt.Sprintf("key-%03d", i)
 	}
 	vault(t, map[string]any{"list rollovers": object{"keys": names}, "list rollovers by health": http.StatusBadRequest, "list roles": object{"keys": []string{"partner"}}, "roles/partner": object{"rotation_period": 90}})
-	code, out, errs := typed("doctor", "")
-	if code != exitOK || !strings.Contains(out, "all roles rotate their keys") || !strings.Contains(out, "Not checked: rollovers: the plugin on the server is older than this command, and does not support this check. "+
-		"This reads them one by one: apikeys keys -left-behind\n") || strings.Count(out, "one by one") != 1 {
-		t.Errorf("exit %d, %s\n%s", code, errs, out)
-	}
+	try(t, "doctor").exits(exitOK).printsTimes(1, "one by one").prints("all roles rotate their keys",
+		"Not checked: rollovers: the plugin on the server is older than this command, and does not support this check. "+
+			"This reads them one by one: apikeys keys -left-behind\n")
 }
 
 // TestAnOlderPluginDeniesNoIncident checks that with an engine that has no incidents, nothing is said to
@@ -208,18 +169,14 @@ func TestAnOlderPluginDeniesNoIncident(t *testing.T) {
 	delete(world, "refusals")
 	delete(world, "list incidents")
 	vault(t, world)
-	if _, out, errs := typed("doctor", ""); strings.Contains(out, "no incident") || !strings.Contains(out, "Not checked: incidents: the plugin on the server is older than this command") {
-		t.Errorf("%s\n%s", errs, out)
-	}
+	try(t, "doctor").omits("no incident").prints("Not checked: incidents: the plugin on the server is older than this command")
 	for _, line := range []string{"incident show", "incident show leak"} {
 		if code, out, errs := typed(line, ""); code == exitOK || !strings.Contains(errs, "the plugin on the server is older than this command") {
 			t.Errorf("%s: exit %d, %s\n%s", line, code, errs, out)
 		}
 	}
 	world["refusals"] = object{"keys": []any{}, "known_since": ago(time.Hour)}
-	if _, out, _ := typed("doctor", ""); !strings.Contains(out, "no incident waits for a decision") {
-		t.Errorf("the engine has no open incident:\n%s", out)
-	}
+	try(t, "doctor").prints("no incident waits for a decision")
 }
 
 // TestDoctorSaysWhatAVerifierDoes checks the findings about verifiers that were not heard, share a source, or
@@ -242,43 +199,32 @@ func TestDoctorSaysWhatAVerifierDoes(t *testing.T) {
 		"the same source of another caller":  {object{"caller": "entity:9", "sources": []string{"eu"}}, ""},
 		"the same name":                      {object{"verifier": "gw-1", "sources": []string{"eu"}}, "The verifiers gw-1, gw-1 report their uses under the same source, eu."},
 	} {
-		world := refusedWorld()
-		v := object{"id": "gw-2", "verifier": "gw-2", "live": true, "last_seen_time": ago(0)}
-		maps.Copy(v, tt.other)
-		world["list verifiers"], world["verifiers/gw-1"], world["verifiers/gw-2"] = object{"keys": []string{"gw-1", "gw-2"}}, healthy, v
-		vault(t, world)
-		_, out, errs := typed("doctor", "")
+		v := with(object{"id": "gw-2", "verifier": "gw-2", "live": true, "last_seen_time": ago(0)}, tt.other)
+		out := doctorWith(t, object{"list verifiers": object{"keys": []string{"gw-1", "gw-2"}}, "verifiers/gw-1": healthy, "verifiers/gw-2": v}).out
 		if well := strings.Contains(out, "verifiers are up to date"); well != (tt.says == "") || !strings.Contains(out, tt.says) || !well && !strings.Contains(out, "    vault read apikeys/verifiers/gw-") {
-			t.Errorf("%s: %s\n%s", name, errs, out)
+			t.Errorf("%s: %s", name, out)
 		}
 	}
 }
 
 // TestDoctorSaysHowManyKeysWouldRotateAtOnce checks the advice for a role without a schedule.
 func TestDoctorSaysHowManyKeysWouldRotateAtOnce(t *testing.T) {
-	world := refusedWorld()
-	world["roles/partner"] = object{"enabled": true, "overlap_period": 3600}
 	key := func(name string, made time.Duration) object {
 		return object{"name": name, "role": "partner", "state": "active", "current_version": 1, "created_time": ago(made), "collected": true}
 	}
-	world["inventory"] = object{"keys": []any{key("old", 91*day), key("older", 400*day), key("new", day)}}
-	vault(t, world)
-	if _, out, errs := typed("doctor", ""); !strings.Contains(out, "this lets them rotate. 2 keys are older than that, and would get a new version within an hour.") {
-		t.Errorf("%s\n%s", errs, out)
-	}
+	keys := []any{key("old", 91*day), key("older", 400*day), key("new", day)}
+	doctorWith(t, object{"roles/partner": object{"enabled": true, "overlap_period": 3600}, "inventory": object{"keys": keys}}).
+		prints("this lets them rotate. 2 keys are older than that, and would get a new version within an hour.")
 }
 
 // TestDoctorIsNotGreenIfItMayNotLook checks the exit status if nothing was found, and the token may not read
 // everything. The policy for viewers says how to leave out webhooks, which are never urgent.
 func TestDoctorIsNotGreenIfItMayNotLook(t *testing.T) {
 	for path, want := range map[string]int{"refusals": exitFailed, "list incidents": exitFailed, "list webhooks": exitOK} {
-		world := refusedWorld()
-		world["refusals"], world["list rollovers"], world["list roles"] = object{"keys": []any{}}, object{"keys": []any{}}, object{"keys": []any{}}
-		world[path] = http.StatusForbidden
-		vault(t, world)
-		code, out, errs := typed("doctor", "")
-		if code != want || !strings.Contains(out, "Not checked: ") || strings.Contains(errs, "urgent items may be missing") != (want == exitFailed) {
-			t.Errorf("%s: exit %d, want %d: %s\n%s", path, code, want, errs, out)
+		none := object{"keys": []any{}}
+		got := doctorWith(t, with(object{"refusals": none, "list rollovers": none, "list roles": none}, object{path: http.StatusForbidden}))
+		if got.exits(want).prints("Not checked: "); strings.Contains(got.errs, "urgent items may be missing") != (want == exitFailed) {
+			t.Errorf("%s: %s", path, got.errs)
 		}
 	}
 }
@@ -286,10 +232,7 @@ func TestDoctorIsNotGreenIfItMayNotLook(t *testing.T) {
 // TestDoctorNamesDamagedKeys checks that doctor has the keys that the inventory lists as damaged. They have no name
 // if their own entry cannot be read.
 func TestDoctorNamesDamagedKeys(t *testing.T) {
-	world := refusedWorld()
-	world["inventory"] = object{"keys": []any{object{"key_id": "Exam9leKey1d", "role": "partner", "state": "damaged"}, object{"name": "acme", "key_id": "Exam9leKey2d", "role": "closed", "state": "damaged"}}}
-	vault(t, world)
-	if code, out, errs := typed("doctor", ""); code != exitNeeds || !strings.Contains(out, "2 keys are damaged in storage, and can neither be verified nor rotated: Exam9leKey1d, acme.") {
-		t.Errorf("exit %d, %s\n%s", code, errs, out)
-	}
+	keys := []object{{"key_id": "Exam9leKey1d", "role": "partner", "state": "damaged"}, {"name": "acme", "key_id": "Exam9leKey2d", "role": "closed", "state": "damaged"}}
+	doctorWith(t, object{"inventory": object{"keys": keys}}).exits(exitNeeds).
+		prints("2 keys are damaged in storage, and can neither be verified nor rotated: Exam9leKey1d, acme.")
 }

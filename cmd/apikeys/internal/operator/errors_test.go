@@ -4,7 +4,6 @@ package operator
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -18,7 +17,7 @@ import (
 // one for the version of the plugin.
 func refusing(t *testing.T, status int, text string) {
 	t.Helper()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	serve(t, func(w http.ResponseWriter, r *http.Request) {
 		if isEngine(w, r) {
 			return
 		}
@@ -27,12 +26,8 @@ func refusing(t *testing.T, status int, text string) {
 			_, _ = w.Write([]byte(`{"data":{}}`))
 			return
 		}
-		w.WriteHeader(status)
-		_, _ = w.Write([]byte(`{"errors":["` + text + `"]}`))
-	}))
-	t.Cleanup(server.Close)
-	t.Setenv("VAULT_ADDR", server.URL)
-	t.Setenv("VAULT_TOKEN", "a-token")
+		refuse(w, status, text)
+	})
 }
 
 // TestAnErrorSaysWhatIsSoAndHowToGoOn checks that an error names the problem and what to
@@ -64,24 +59,16 @@ func TestAnErrorSaysWhatIsSoAndHowToGoOn(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			refusing(t, tt.status, tt.text)
-			code, _, errs := typed(tt.line, "")
-			for _, want := range tt.says {
-				if code != exitFailed || !strings.Contains(errs, want) {
-					t.Errorf("exit %d, no %q:\n%s", code, want, errs)
-				}
-			}
+			try(t, tt.line).exits(exitFailed).warns(tt.says...)
 		})
 	}
 }
 
 // TestATokenThatHasEndedOnOpenBao uses a server that says "permission denied" and no more, to every request.
 func TestATokenThatHasEndedOnOpenBao(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, `{"errors":["permission denied"]}`, http.StatusForbidden)
-	}))
-	defer server.Close()
-	t.Setenv("VAULT_ADDR", server.URL)
-	t.Setenv("VAULT_TOKEN", "a-token")
+	})
 	if code, _, errs := typed("keys", ""); code != exitFailed || !strings.HasPrefix(errs, "Error: Vault does not know your token") {
 		t.Errorf("exit %d: %s", code, errs)
 	}
@@ -91,13 +78,9 @@ func TestATokenThatHasEndedOnOpenBao(t *testing.T) {
 func TestTheMountMayComeFromTheEnvironment(t *testing.T) {
 	t.Setenv("APIKEYS_MOUNT", "team/")
 	refusing(t, 404, "no handler for route")
-	if _, _, errs := typed("keys", ""); !strings.Contains(errs, "there is no API keys engine at team/ ") {
-		t.Error(errs)
-	}
+	try(t, "keys").warns("there is no API keys engine at team/ ")
 	refusing(t, 404, "")
-	if _, _, errs := typed("incident close nope -force -mount=apikeys", ""); !strings.Contains(errs, "apikeys incident show -mount=apikeys") {
-		t.Error(errs)
-	}
+	try(t, "incident close nope -force -mount=apikeys").warns("apikeys incident show -mount=apikeys")
 }
 
 // TestStepDownGoesToTheServerThatWasAsked checks that a command for another cluster than that of VAULT_ADDR shows no
@@ -125,7 +108,7 @@ func TestFieldsAreSaidAsFlags(t *testing.T) {
 		`the checklist has items left: told. Wait for them, or do without by force=true and a reason`: "or do without by -force and a reason",
 		`reason is required with force=true: why the incident is closed without told`:                 "-reason is required with -force",
 	} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		serve(t, func(w http.ResponseWriter, r *http.Request) {
 			if isEngine(w, r) {
 				return
 			}
@@ -133,15 +116,9 @@ func TestFieldsAreSaidAsFlags(t *testing.T) {
 				_, _ = w.Write([]byte(`{"data":{"id":"leak"}}`))
 				return
 			}
-			w.WriteHeader(http.StatusBadRequest)
-			_, _ = w.Write([]byte(`{"errors":["` + text + `"]}`))
-		}))
-		t.Setenv("VAULT_ADDR", server.URL)
-		t.Setenv("VAULT_TOKEN", "a-token")
-		if code, _, errs := typed("incident close leak", ""); code != exitFailed || !strings.Contains(errs, want) {
-			t.Errorf("exit %d, no %q: %s", code, want, errs)
-		}
-		server.Close()
+			refuse(w, http.StatusBadRequest, text)
+		})
+		try(t, "incident close leak").exits(exitFailed).warns(want)
 	}
 }
 
@@ -152,13 +129,9 @@ func TestALoginThatHasEndedIsToldAtOnce(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("VAULT_TOKEN", "")
-	if code, _, errs := typed("keys", ""); code != exitUsage || !strings.Contains(errs, "you are not logged in to Vault") {
-		t.Errorf("without a login: exit %d, %s", code, errs)
-	}
+	try(t, "keys").exits(exitUsage).warns("you are not logged in to Vault")
 	t.Setenv("BAO_TOKEN_PATH", filepath.Join(home, "token"))
-	if err := os.WriteFile(filepath.Join(home, "token"), []byte("hvs.ended"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, filepath.Join(home, "token"), "hvs.ended")
 	began := time.Now()
 	if code, _, errs := typed("keys", ""); code != exitFailed || !strings.Contains(errs, "your login to Vault has ended") || time.Since(began) > 3*time.Second {
 		t.Errorf("exit %d after %s: %s", code, time.Since(began), errs)
@@ -171,22 +144,16 @@ func TestAPartIsNotTakenForAll(t *testing.T) {
 	world := refusedWorld()
 	world["inventory"], world["list roles"] = inventory(), http.StatusServiceUnavailable
 	vault(t, world)
-	if code, out, errs := typed("doctor", ""); code != exitFailed || !strings.Contains(out, "extend/retired version=1 overlap_period=24h") || !strings.Contains(errs, "The list above is incomplete") {
-		t.Errorf("doctor: exit %d, %s\n%s", code, errs, out)
-	}
+	try(t, "doctor").exits(exitFailed).prints("extend/retired version=1 overlap_period=24h").warns("The list above is incomplete")
 	pages := 0
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		if pages++; pages > 1 {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
 		_, _ = w.Write([]byte(`{"data":{"keys":[{"name":"acme"}],"next":"more"}}`))
-	}))
-	t.Cleanup(server.Close)
-	t.Setenv("VAULT_ADDR", server.URL)
-	if code, out, errs := typed("keys", ""); code != exitFailed || !strings.Contains(out, "acme") || !strings.Contains(errs, "The list above is incomplete") {
-		t.Errorf("keys: exit %d, %s\n%s", code, errs, out)
-	}
+	})
+	try(t, "keys").exits(exitFailed).prints("acme").warns("The list above is incomplete")
 }
 
 // TestWhatWasBegunIsDoneThoughNobodyReadsOn checks that a command finishes its change even
@@ -194,9 +161,7 @@ func TestAPartIsNotTakenForAll(t *testing.T) {
 func TestWhatWasBegunIsDoneThoughNobodyReadsOn(t *testing.T) {
 	vault(t, map[string]any{"incidents/leak": object{"id": "leak", "state": "waiting"}})
 	reader, writer, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	_ = reader.Close()
 	defer func() { _ = writer.Close() }()
 	var errs strings.Builder
@@ -220,9 +185,8 @@ func TestAnAnswerThatIsNotWholeIsNoSuccess(t *testing.T) {
 	vault(t, world)
 	for line, want := range map[string]int{"keys": exitFailed, "keys -sort=age": exitFailed, "report": exitFailed, "report -format=csv": exitFailed, "doctor": exitFailed, "incident note leak x": exitOK} {
 		var errs strings.Builder
-		name, rest, _ := strings.Cut(strings.Replace(line, "incident ", "incident_", 1), " ")
-		c := Commands(Streams{In: strings.NewReader(""), Out: fullDisk{}, Err: &errs})[strings.Replace(name, "_", " ", 1)]
-		if code := c.Run(strings.Fields(rest)); code != want || want == exitFailed && !strings.Contains(errs.String(), syscall.ENOSPC.Error()) {
+		c, args := commandOf(Streams{In: strings.NewReader(""), Out: fullDisk{}, Err: &errs}, line)
+		if code := c.Run(args); code != want || want == exitFailed && !strings.Contains(errs.String(), syscall.ENOSPC.Error()) {
 			t.Errorf("%s: exit %d, want %d: %s", line, code, want, &errs)
 		}
 	}

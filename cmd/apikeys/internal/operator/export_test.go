@@ -12,33 +12,23 @@ import (
 func TestAnExportIsNeitherOverwrittenNorReadInPart(t *testing.T) {
 	o := importOffice(t)
 	o.key(object{"role": "partner"})
-	expect := func(command string, want int, text string) {
-		t.Helper()
-		if code, out, errs := typed(command, ""); code != want || !strings.Contains(out+errs, text) {
-			t.Errorf("%s: exit %d, want %d and %q\n%s%s", command, code, want, text, out, errs)
-		}
-	}
-	expect("export keys.jsonl", 0, "keys.jsonl has 1 key")
-	expect("export keys.jsonl", 1, "name a new file")
-	expect("restore keys.jsonl", 0, "Nothing was changed")
+	try(t, "export keys.jsonl").exits(0).says("keys.jsonl has 1 key")
+	try(t, "export keys.jsonl").exits(1).says("name a new file")
+	try(t, "restore keys.jsonl").exits(0).says("Nothing was changed")
 	whole, err := os.ReadFile("keys.jsonl")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for text, says := range map[string]string{string(whole[:len(whole)-9]): "has 0 of 1 keys", "name,key\n": "no file of apikeys export"} {
 		write(t, text)
-		expect("restore k.csv", 2, says)
+		try(t, "restore k.csv").exits(2).says(says)
 	}
 	write(t, string(whole)+`{"key_id":"Ab`)
-	expect("restore k.csv", 0, "Nothing was changed")
+	try(t, "restore k.csv").exits(0).says("Nothing was changed")
 	write(t, `{"damaged":["Ab12"],`+string(whole[1:]))
-	expect("restore k.csv", 3, "since:\n  Ab12")
+	try(t, "restore k.csv").exits(3).says("since:\n  Ab12")
 
 	o.write("roles/partner", object{"scopes": "read,write", "overlap_period": "5h"})
-	if _, out, errs := typed("restore keys.jsonl", "n\n"); !strings.Contains(errs, `roles/partner: {"scopes":["read"]}`) || !strings.Contains(errs, "Nothing was changed") {
-		t.Errorf("a role that allows more:\n%s%s", out, errs)
-	}
-	expect("restore -yes keys.jsonl", 3, `roles/partner had {"overlap_period":`)
+	try(t, "restore keys.jsonl", "n\n").warns(`roles/partner: {"scopes":["read"]}`, "Nothing was changed")
+	try(t, "restore -yes keys.jsonl").exits(3).says(`roles/partner had {"overlap_period":`)
 	if got := o.write("identify", object{"name": "acme", "scopes": "write"})["code"]; got != "INSUFFICIENT_SCOPE" {
 		t.Errorf("a scope that the role did not have: %v", got)
 	}

@@ -15,15 +15,10 @@ import (
 func TestAMailingSaysWhyCellsAreEmpty(t *testing.T) {
 	code := object{"code": "a-code", "name": "acme", "expire_time": "2126-01-12T08:00:00Z"}
 	vault(t, map[string]any{"keys/acme": http.StatusForbidden, "handover/acme": code})
-	exit, out, errs := typed("handover acme", "")
-	if exit != exitOK || !strings.Contains(out, "acme,,a-code,2126-01-11,\n") || !strings.Contains(errs, "1 key could not be read, so old_key_ends is empty") ||
-		!strings.Contains(errs, `path "apikeys/keys/+" { capabilities = ["read"] }`) {
-		t.Errorf("exit %d, %q: %s", exit, out, errs)
-	}
+	try(t, "handover acme").exits(exitOK).prints("acme,,a-code,2126-01-11,\n").
+		warns("1 key could not be read, so old_key_ends is empty", `path "apikeys/keys/+" { capabilities = ["read"] }`)
 	vault(t, map[string]any{"keys/acme": object{"name": "acme"}, "handover/acme": code})
-	if exit, _, errs := typed("handover acme", ""); exit != exitOK || strings.Contains(errs, "could not be read") {
-		t.Errorf("with a token that may read keys: exit %d: %s", exit, errs)
-	}
+	try(t, "handover acme").exits(exitOK).omits("could not be read")
 }
 
 // TestAMailingHasTheEndThatCounts hands over the new key to a client whose old one is accepted although its overlap
@@ -31,9 +26,7 @@ func TestAMailingSaysWhyCellsAreEmpty(t *testing.T) {
 func TestAMailingHasTheEndThatCounts(t *testing.T) {
 	old := object{"version": 1, "state": "retiring", "overlap_ends": ago(time.Hour), "accepted_until": "2126-01-12T08:00:00Z"}
 	vault(t, map[string]any{"keys/acme": object{"name": "acme", "versions": []any{old}}, "handover/acme": object{"code": "a-code", "expire_time": ago(0)}})
-	if _, out, errs := typed("handover acme", ""); !strings.Contains(out, ",2126-01-12 08:00\n") {
-		t.Errorf("%s%s", out, errs)
-	}
+	try(t, "handover acme").prints(",2126-01-12 08:00\n")
 }
 
 // TestNoNameIsNoMailing runs handover as a script does whose list of names is empty, and
@@ -63,7 +56,5 @@ func TestTheMailingOfARole(t *testing.T) {
 		!strings.Contains(errs, "disabled or expired: 1 key") || asked.Load() != 2 {
 		t.Errorf("exit %d after %d requests, %q, want %q: %s", exit, asked.Load(), out, want, errs)
 	}
-	if _, out, errs := typed("handover acme off acme", ""); strings.Count(out, "a-code") != 1 || !strings.Contains(errs, "off is disabled") {
-		t.Errorf("%q: %s", out, errs)
-	}
+	try(t, "handover acme off acme").printsTimes(1, "a-code").warns("off is disabled")
 }

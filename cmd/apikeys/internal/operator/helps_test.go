@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/devserver"
@@ -21,22 +22,31 @@ import (
 type office struct {
 	*testing.T
 	vault *vaultclient.Client
+	typed func(line, stdin string) (code int, stdout, stderr string)
 }
 
 func newOffice(t *testing.T) *office {
 	t.Helper()
 	srv, err := devserver.Start(t.Context(), devserver.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(srv.Close)
 	t.Setenv("VAULT_ADDR", srv.Addr)
 	t.Setenv("VAULT_TOKEN", srv.Token)
 	client, err := vaultclient.New(vaultclient.Config{ShowReasons: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &office{t, client}
+	must(t, err)
+	return &office{t, client, typed}
+}
+
+// office returns an office without a network, in which time passes only while the test sleeps.
+func (p *population) office() *office {
+	return &office{p.T, p.connect(p), func(line, _ string) (int, string, string) {
+		c, args := commandOf(Streams{}, line)
+		out := p.typed(c, args...)
+		if strings.Contains(out, "Error: ") && !strings.HasSuffix(out, errNeeds.Error()) {
+			return exitFailed, out, ""
+		}
+		return exitOK, out, ""
+	}}
 }
 
 func (o *office) write(path string, body object) object {
@@ -58,9 +68,7 @@ func (o *office) key(body object) string {
 // use returns the code for a request with a key.
 func (o *office) use(key string, more object) string {
 	o.Helper()
-	ask := object{"api_key": key, "source": "eu"}
-	maps.Copy(ask, more)
-	code, _ := o.write("verify", ask)["code"].(string)
+	code, _ := o.write("verify", with(object{"api_key": key, "source": "eu"}, more))["code"].(string)
 	return code
 }
 
@@ -68,13 +76,21 @@ func (o *office) use(key string, more object) string {
 func shown(out string) []string {
 	var commands []string
 	for line := range strings.Lines(out) {
-		if command, is := strings.CutPrefix(strings.TrimSpace(line), "vault "); is && strings.HasPrefix(line, "    ") {
-			commands = append(commands, "vault "+command)
-		} else if command, is := strings.CutPrefix(strings.TrimSpace(line), "apikeys "); is && strings.HasPrefix(line, "    ") {
-			commands = append(commands, "apikeys "+command)
+		if command := strings.TrimSpace(line); strings.HasPrefix(line, "    ") && (strings.HasPrefix(command, "vault ") || strings.HasPrefix(command, "apikeys ")) {
+			commands = append(commands, command)
 		}
 	}
 	return commands
+}
+
+// requestOf returns the path and the fields of a command of vault.
+func requestOf(command string) (path string, body object) {
+	words, body := slices.DeleteFunc(strings.Fields(command), func(w string) bool { return w == "-force" }), object{}
+	for _, field := range words[3:] {
+		name, value, _ := strings.Cut(field, "=")
+		body[name] = value
+	}
+	return strings.TrimPrefix(words[2], "apikeys/"), body
 }
 
 // paste runs a command as it stands.
@@ -87,17 +103,12 @@ func (o *office) paste(command string) {
 			if words[1] == "watch" {
 				rest += " -once" // it would wait for Ctrl-C
 			}
-			if code, out, errs := typed(rest, ""); code != exitOK && code != exitNeeds {
+			if code, out, errs := o.typed(rest, ""); code != exitOK && code != exitNeeds {
 				o.Errorf("%s: exit %d\n%s%s", one, code, out, errs)
 			}
 			continue
 		}
-		words = slices.DeleteFunc(words, func(w string) bool { return w == "-force" })
-		path, body := strings.TrimPrefix(words[2], "apikeys/"), object{}
-		for _, field := range words[3:] {
-			name, value, _ := strings.Cut(field, "=")
-			body[name] = value
-		}
+		path, body := requestOf(one)
 		switch words[1] {
 		case "write":
 			o.write(path, body)
@@ -111,6 +122,10 @@ func (o *office) paste(command string) {
 	}
 }
 
+func inBubble(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+}
+
 // TestEachCommandThatIsShownHelps has a client that is refused, or will be, for each reason. It runs what
 // doctor, why and watch show, as it stands.
 func TestEachCommandThatIsShownHelps(t *testing.T) {
@@ -122,20 +137,19 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 		time.Sleep(time.Second)
 		return old
 	}
-	accepted := func(o *office, key string, more object) {
-		if code := o.use(key, more); code != "VALID" {
+	accepted := func(o *office, key string) {
+		if code := o.use(key, nil); code != "VALID" {
 			o.Errorf("after the commands the client is answered %s", code)
 		}
 	}
 	for name, tc := range map[string]struct {
-		// refuse returns the key of the client, and more what its requests have.
+		// refuse returns the key of the client.
 		refuse func(o *office) string
-		more   object
 		// shows is a command that must be shown, and never one that must not.
 		shows, never string
 		// known is set if doctor only counts the key, because nobody is cut off.
 		known bool
-		after func(o *office, key string, more object)
+		after func(o *office, key string)
 	}{
 		"an old version": {refuse: func(o *office) string {
 			old := retired(o)
@@ -151,9 +165,9 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			o.use(old, nil)
 			return old
-		}, shows: "vault write apikeys/extend/acme version=1 overlap_period=25h", after: func(o *office, key string, more object) {
+		}, shows: "vault write apikeys/extend/acme version=1 overlap_period=25h", after: func(o *office, key string) {
 			time.Sleep(2 * time.Second)
-			accepted(o, key, more)
+			accepted(o, key)
 		}},
 		"disabled": {refuse: func(o *office) string {
 			key := o.key(object{"role": "r"})
@@ -218,7 +232,7 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			o.use(key, nil)
 			return key
-		}, shows: "apikeys handover acme", never: "extend/", after: func(o *office, key string, _ object) {
+		}, shows: "apikeys handover acme", never: "extend/", after: func(o *office, key string) {
 			time.Sleep(2 * time.Second)
 			if code := o.use(key, nil); code != "COMPROMISED" {
 				o.Errorf("the leaked key is %s", code)
@@ -228,9 +242,7 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 			key := o.key(object{"role": "r"})
 			o.write("incidents/log", object{"mode": "replace", "tokens": key})
 			fresh := object{}
-			if err := o.vault.Read(o.Context(), "static-creds/acme", nil, &fresh); err != nil {
-				o.Fatal(err)
-			}
+			must(o.T, o.vault.Read(o.Context(), "static-creds/acme", nil, &fresh))
 			next, _ := fresh["api_key"].(string)
 			o.use(next, nil)
 			time.Sleep(200 * time.Millisecond) // until the history has the first use
@@ -238,13 +250,13 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 			return key
 		}, known: true, shows: "apikeys incident show log", never: "handover"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			o := newOffice(t)
+		inBubble(t, name, func(t *testing.T) {
+			o := newPopulation(t).office()
 			o.write("roles/r", object{"overlap_period": "1h", "rotation_period": "90d"})
 			key := tc.refuse(o)
 			all := map[string]bool{}
 			for _, line := range []string{"doctor", "why acme", "watch -once acme"} {
-				_, out, errs := typed(line, "")
+				_, out, errs := o.typed(line, "")
 				commands := shown(out)
 				want := tc.shows
 				if tc.known && line == "doctor" {
@@ -267,7 +279,7 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 				o.paste(c)
 			}
 			if tc.after != nil {
-				tc.after(o, key, tc.more)
+				tc.after(o, key)
 			}
 		})
 	}

@@ -22,13 +22,7 @@ func importOffice(t *testing.T) *office {
 func (o *office) imports(file, flags string, code int, texts ...string) string {
 	o.Helper()
 	write(o.T, file)
-	got, out, errs := typed("import -role=partner -yes "+flags+" k.csv", "")
-	for _, text := range texts {
-		if got != code || !strings.Contains(out+errs, text) {
-			o.Errorf("import %s: exit %d, want %d and %q\n%s%s", flags, got, code, text, out, errs)
-		}
-	}
-	return out
+	return try(o.T, "import -role=partner -yes "+flags+" k.csv").exits(code).says(texts...).out
 }
 
 func TestTheSameFileWithANewContact(t *testing.T) {
@@ -48,9 +42,7 @@ func TestTheSameFileWithANewContact(t *testing.T) {
 	}
 	o.imports("Company;API key;E-Mail\nMega Co.;"+secret+"another;x@mega.example\n", "-update", 2, "the engine has another key for mega-co")
 	o.write("keys/mega-co", object{"custom_metadata": object{"contact": "new@mega.example"}})
-	if code, out, errs := typed("why Mega,Co.", ""); code != 0 || !strings.Contains(errs, "is mega-co.") {
-		t.Errorf("a key that has lost the name of its customer: exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "why Mega,Co.").exits(exitOK).warns("is mega-co.")
 }
 
 func TestNewCustomersFromAList(t *testing.T) {

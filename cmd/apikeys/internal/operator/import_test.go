@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"slices"
 	"strings"
@@ -119,10 +118,7 @@ func (v *importing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func importer(t *testing.T) *importing {
 	t.Helper()
 	v := &importing{keys: map[string]string{}, disabled: map[string]bool{}, left: -1}
-	server := httptest.NewServer(v)
-	t.Cleanup(server.Close)
-	t.Setenv("VAULT_ADDR", server.URL)
-	t.Setenv("VAULT_TOKEN", "a-token")
+	serve(t, v.ServeHTTP)
 	t.Setenv("VAULT_MAX_RETRIES", "0")
 	t.Chdir(t.TempDir())
 	return v
@@ -131,18 +127,21 @@ func importer(t *testing.T) *importing {
 // write writes the file k.csv.
 func write(t *testing.T, text string) {
 	t.Helper()
-	if err := os.WriteFile("k.csv", []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, "k.csv", text)
+}
+
+// writeFile returns the name of the file.
+func writeFile(t *testing.T, name, text string) string {
+	t.Helper()
+	must(t, os.WriteFile(name, []byte(text), 0o600))
+	return name
 }
 
 // results returns the rows of a report as line=result.
 func results(t *testing.T, name string, comma rune) (all []string) {
 	t.Helper()
 	data, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	r := csv.NewReader(strings.NewReader(strings.TrimPrefix(string(data), "\uFEFF")))
 	r.Comma = comma
 	rows, err := r.ReadAll()
@@ -163,18 +162,12 @@ func TestEachRowThatIsRefusedIsNamed(t *testing.T) {
 	v := importer(t)
 	table := "\uFEFFFirma;Schlüssel;Notiz\nacme;" + secret + "1;\n=cmd();" + secret + "2;\n\nb;" + secret + "2;\nc;short;\nd;taken-" + secret + ";\ne;" + secret + "5;\n"
 	write(t, table)
-	code, out, errs := typed("import -role=partner -report=out.csv -yes k.csv", "")
-	for _, want := range []string{
+	try(t, "import -role=partner -report=out.csv -yes k.csv").exits(exitFailed).omits(secret).says(
 		"Row 3, =cmd(): the key is also in row 5", "Row 5, b: the key is also in row 3", "Row 6, c: the key has 5 characters", "Row 7, d: the key is that of the-owner", "Imported 2 keys; 0 were there before, and 4 rows were refused.",
 		`name from "Firma", key from "Schlüssel"`, "Unused columns: Notiz", "out.csv has the result of each row", "Correct them in k.csv, and run the same command again",
-	} {
-		if !strings.Contains(out+errs, want) {
-			t.Errorf("%q is not said", want)
-		}
-	}
-	report, _ := os.ReadFile("out.csv")
-	if code != 2 || strings.Contains(out+errs+string(report), secret) || !strings.Contains(string(report), ";'=cmd();") {
-		t.Errorf("exit %d, or a key, or a formula\n%s%s%s", code, out, errs, report)
+	)
+	if report, _ := os.ReadFile("out.csv"); strings.Contains(string(report), secret) || !strings.Contains(string(report), ";'=cmd();") {
+		t.Errorf("the report has a key, or a formula\n%s", report)
 	}
 	if got, want := results(t, "out.csv", ';'), []string{"2=created", "3=failed", "5=failed", "6=failed", "7=failed", "8=created"}; !slices.Equal(got, want) {
 		t.Errorf("%s, want %s", got, want)
@@ -191,10 +184,7 @@ func TestEachRowThatIsRefusedIsNamed(t *testing.T) {
 func TestARowThatIsRefusedInTheEndIsNamed(t *testing.T) {
 	importer(t)
 	write(t, "name,key\na,"+secret+"1\nb,short\nc,race-"+secret+"\n")
-	code, out, errs := typed("import -role=partner -yes k.csv", "")
-	if code != 2 || strings.Count(out, "Row 3, b: ") != 1 || strings.Count(out, "Row 4, c: ") != 1 || !strings.Contains(errs, "2 keys to import, 0 unchanged, 1 refused") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "import -role=partner -yes k.csv").exits(exitFailed).printsTimes(1, "Row 3, b: ").printsTimes(1, "Row 4, c: ").warns("2 keys to import, 0 unchanged, 1 refused")
 }
 
 // TestKeysThatWereMixedUpCanBeMended checks that the refusals after an import with the keys
@@ -221,16 +211,11 @@ func TestKeysThatWereMixedUpCanBeMended(t *testing.T) {
 		v.keys = map[string]string{"a": secret + "2", "own": secret + "4"}
 		for _, v.replaced = range []map[string]bool{{replaced: true}, nil} {
 			v.used = map[string]bool{replaced: v.replaced == nil}
-			_, out, errs := typed("import -address="+address+" -role=partner -yes k.csv", "")
-			for _, line := range []string{
-				"Row 2, a: " + fmt.Sprintf(another, "a") + ". " + want[0] + "\n",
-				"Row 3, b: " + taken + ". " + want[1] + "\n",
-				"Row 4, own: " + fmt.Sprintf(another, "own") + "\n",
-			} {
-				if !strings.Contains(out, line) {
-					t.Errorf("%s has a new key, or has used it: %q is not said\n%s%s", replaced, line, out, errs)
-				}
-			}
+			try(t, "import -address="+address+" -role=partner -yes k.csv").prints(
+				"Row 2, a: "+fmt.Sprintf(another, "a")+". "+want[0]+"\n",
+				"Row 3, b: "+taken+". "+want[1]+"\n",
+				"Row 4, own: "+fmt.Sprintf(another, "own")+"\n",
+			)
 		}
 	}
 }
@@ -250,18 +235,13 @@ func TestAnImportThatIsCutOffSaysWhatIsDone(t *testing.T) {
 		t.Errorf("before the import: exit %d, %s", code, errs)
 	}
 	v.left = 4
-	code, _, errs := typed("import -role=partner -yes -report=out.csv k.csv", "")
-	if code != 2 || !strings.Contains(errs, "at least 500 keys are in the engine. Run the same command again to continue") {
-		t.Errorf("exit %d, %s", code, errs)
-	}
+	try(t, "import -role=partner -yes -report=out.csv k.csv").exits(exitFailed).warns("at least 500 keys are in the engine. Run the same command again to continue")
 	rows := results(t, "out.csv", ',')
 	if len(rows) != 1200 || rows[499] != "501=created" || rows[500] != "502=unknown" || rows[1199] != "1201=waiting" {
 		t.Errorf("%d rows: %s", len(rows), rows[max(0, len(rows)-1):])
 	}
 	v.left = -1
-	if code, out, errs := typed("import -role=partner -yes k.csv", ""); code != 0 || !strings.Contains(out, "Imported 700 keys; 500 were there before") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "import -role=partner -yes k.csv").exits(exitOK).prints("Imported 700 keys; 500 were there before")
 }
 
 // TestNoKeyIsDisabledWithoutAYes checks what is asked, and that only a yes disables keys.
@@ -297,20 +277,16 @@ func TestNewKeysOfBlockedCustomersAreNamed(t *testing.T) {
 	}
 	write(t, table+"d,"+secret+"x,1,2999-01-01\ne,"+secret+"y,1,\n")
 	for _, flags := range []string{" -dry-run", ""} {
-		_, out, errs := typed("import -role=partner -map=enabled=Status"+flags+" k.csv", "no\n")
-		for _, want := range []string{
+		try(t, "import -role=partner -map=enabled=Status"+flags+" k.csv", "no\n").warns(
 			"12 of them are disabled, because the file says that their customers are blocked: c0, c1, c2, c3, c4, c5, c6, c7, c8, c9 and 2 more.\n",
 			"1 of them gets an end, because the file says from when on the customer is blocked: d.\n",
-		} {
-			if !strings.Contains(errs, want) || len(v.keys) > 0 {
-				t.Errorf("import%s does not say %q, or imports keys\n%s%s", flags, want, out, errs)
-			}
-		}
+		)
+	}
+	if len(v.keys) > 0 {
+		t.Error("keys were imported")
 	}
 	write(t, "name,key,active\na,kQ3vN8tYw2LxR5mZp0HsBd7J,yes\n")
-	if _, out, errs := typed("import -role=partner -dry-run k.csv", ""); strings.Contains(out+errs, "of them") {
-		t.Errorf("a customer who is not blocked: %s%s", out, errs)
-	}
+	try(t, "import -role=partner -dry-run k.csv").omits("of them")
 }
 
 // TestNewKeysThatNeedALookAreNamed checks that the command says before it asks, and the report says of
@@ -321,15 +297,10 @@ func TestNewKeysThatNeedALookAreNamed(t *testing.T) {
 	v.deleted = []string{"gone", "other"}
 	const hard = "kQ3vN8tYw2LxR5mZp0HsBd7JfUc4EaG"
 	write(t, "name,key,expires\ngone,"+hard+"1,\nweak,0000000000000000,\nended,"+hard+"2,2020-01-01\ntwice,"+hard+"3,\ntwice,"+hard+"3,\n")
-	code, out, errs := typed("import -role=partner -yes -report=out.csv k.csv", "")
-	for _, want := range []string{
+	try(t, "import -role=partner -yes -report=out.csv k.csv").exits(exitOK).warns(
 		"4 keys to import, 1 unchanged, 0 refused.", "1 of them was deleted here before, and would work again: gone.", "1 of them has a key that looks easy to guess. Replace it first: weak.",
 		"1 of them has a date in the file that is over. The engine refuses it, as long as you write no later expire_time: ended.",
-	} {
-		if code != 0 || !strings.Contains(errs, want) {
-			t.Errorf("exit %d, %q is not said\n%s%s", code, want, out, errs)
-		}
-	}
+	)
 	report, err := os.ReadFile("out.csv")
 	for _, want := range []string{"gone,created,,a key of this name was deleted before\n", "weak,created,,the key looks easy to guess\n", "twice,unchanged,,the same as row 5\n"} {
 		if err != nil || !strings.Contains(string(report), want) {
@@ -343,18 +314,11 @@ func TestNewKeysThatNeedALookAreNamed(t *testing.T) {
 func TestACustomerWithoutAKeyGetsANewOne(t *testing.T) {
 	importer(t)
 	write(t, "name,key\nkeyless,\n")
-	if code, out, errs := typed("import -role=partner -yes k.csv", ""); code != 0 || !strings.Contains(errs, "0 keys to import, 1 unchanged, 0 refused.") {
-		t.Errorf("a customer with a new key: exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "import -role=partner -yes k.csv").exits(exitOK).warns("0 keys to import, 1 unchanged, 0 refused.")
 	write(t, "name,key\nnone/yet,\n")
-	code, out, errs := typed("import -role=partner -yes k.csv", "")
-	if code != 2 || !strings.Contains(out, "apikeys/keys/none-yet role=partner\n") || !strings.Contains(out, "apikeys handover none-yet\n") {
-		t.Errorf("a customer without one: exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "import -role=partner -yes k.csv").exits(exitFailed).prints("apikeys/keys/none-yet role=partner\n", "apikeys handover none-yet\n")
 	write(t, "name,key,role\nnone/yet,,trial\n")
-	if _, out, errs := typed("import -role=partner -yes k.csv", ""); !strings.Contains(out, "apikeys/keys/none-yet role=trial\n") {
-		t.Errorf("a customer with a role in the file:\n%s%s", out, errs)
-	}
+	try(t, "import -role=partner -yes k.csv").prints("apikeys/keys/none-yet role=trial\n")
 }
 
 // TestAKeyThatHasLeakedIsLeftOut checks that the command does not advise to delete the key of a
@@ -362,10 +326,7 @@ func TestACustomerWithoutAKeyGetsANewOne(t *testing.T) {
 func TestAKeyThatHasLeakedIsLeftOut(t *testing.T) {
 	importer(t)
 	write(t, "name,key\na,leaked-"+secret+"\n")
-	_, out, errs := typed("import -role=partner -yes k.csv", "")
-	if !strings.Contains(out, "Row 2, a: this key was revoked here, or has leaked, and never works again: delete the row.") || strings.Contains(out+errs, "vault delete") {
-		t.Errorf("%s%s", out, errs)
-	}
+	try(t, "import -role=partner -yes k.csv").prints("Row 2, a: this key was revoked here, or has leaked, and never works again: delete the row.").omits("vault delete")
 }
 
 // TestKeysThatAreNamesInJSONAreNotShown reads entries that have more keys as the names of fields.
@@ -392,18 +353,10 @@ func TestKeysThatAreNamesInJSONAreNotShown(t *testing.T) {
 func TestWhatAnImportNeedsIsAskedFor(t *testing.T) {
 	importer(t)
 	write(t, "name,key\na,"+secret+"1\n")
-	if err := os.WriteFile("status.csv", []byte("name,key,Status\na,"+secret+"1,blocked\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile("quoted.csv", []byte("name,key\na,'-"+secret+"1\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile("states.csv", []byte("name,key,active,Status,locked_at\na,"+secret+"1,yes,blocked,\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile("ends.csv", []byte("name,key,Vertragsende\na,"+secret+"1,2025-12-31\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, "status.csv", "name,key,Status\na,"+secret+"1,blocked\n")
+	writeFile(t, "quoted.csv", "name,key\na,'-"+secret+"1\n")
+	writeFile(t, "states.csv", "name,key,active,Status,locked_at\na,"+secret+"1,yes,blocked,\n")
+	writeFile(t, "ends.csv", "name,key,Vertragsende\na,"+secret+"1,2025-12-31\n")
 	for line, tt := range map[string]struct {
 		code int
 		err  string
@@ -424,9 +377,7 @@ func TestWhatAnImportNeedsIsAskedFor(t *testing.T) {
 		"import -role=partner -report=no/way -yes k.csv":                                       {2, "-report: open"},
 		"import -role=partner -disable status.csv":                                             {1, "-disable needs a column that marks blocked customers: name it, as in -map=enabled=Status"},
 	} {
-		if code, _, errs := typed(line, "no\n"); code != tt.code || !strings.Contains(errs, tt.err) {
-			t.Errorf("%s: exit %d, want %d and %q\n%s", line, code, tt.code, tt.err, errs)
-		}
+		try(t, line, "no\n").exits(tt.code).warns(tt.err)
 	}
 	if code, out, errs := typed("import -role=partner -yes -format=json -", "name,key\na,"+secret+"1\nb,\n"); code != 2 || !strings.Contains(out, `"created": 1`) || !strings.Contains(out, `"row": 3`) || !json.Valid([]byte(out)) {
 		t.Errorf("the standard input: exit %d\n%s%s", code, out, errs)
@@ -454,12 +405,9 @@ func TestNoCodeIsLostWithoutAWord(t *testing.T) {
 		answers["handover/"+name] = object{"code": "code-" + name, "name": name, "expire_time": "2026-01-12T00:00:00Z"}
 	}
 	asked := vault(t, answers)
-	code, out, errs := typed("handover a nobody secret b", "")
-	if code != 2 || !strings.Contains(out, "a,,code-a,") || !strings.Contains(out, "b,,code-b,") ||
-		!strings.Contains(errs, "No code for nobody: there is no such key") || !strings.Contains(errs, "No code for secret: your token may not") || !strings.Contains(errs, "\n2 codes were made and written; 2 keys have no code\n") ||
-		!strings.Contains(errs, `path "apikeys/handover/+"`) || !strings.Contains(errs, "policies handover.hcl") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "handover a nobody secret b").exits(exitFailed).prints("a,,code-a,", "b,,code-b,").warns(
+		"No code for nobody: there is no such key", "No code for secret: your token may not", "\n2 codes were made and written; 2 keys have no code\n",
+		`path "apikeys/handover/+"`, "policies handover.hcl")
 	// xargs passes on the line ends of a list from Windows.
 	var listed strings.Builder
 	if code := Commands(Streams{Out: &listed, Err: io.Discard})["handover"].Run([]string{"a\r", "\r", "b\r"}); code != 0 || strings.Count(listed.String(), "code-") != 2 {

@@ -9,14 +9,12 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 )
 
 // wire keeps the bodies of the requests that it passes on. With older, it answers like a plugin that
@@ -34,8 +32,7 @@ func (w *wire) RoundTrip(r *http.Request) (*http.Response, error) {
 	body, _ := io.ReadAll(r.Body)
 	if w.sent.Write(body); w.older && bytes.Contains(body, []byte(`"sha256"`)) {
 		refusal := httptest.NewRecorder()
-		refusal.WriteHeader(http.StatusBadRequest)
-		_, _ = refusal.WriteString(`{"errors":["sha256 is not a field of this path; accepted: tokens"]}`)
+		refuse(refusal, http.StatusBadRequest, "sha256 is not a field of this path; accepted: tokens")
 		answer := refusal.Result()
 		answer.Request = r
 		return answer, nil
@@ -52,11 +49,7 @@ func TestAFileEndsItsKeysAndKeepsOtherSecrets(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p := newPopulation(t)
 			w := &wire{population: p, older: older}
-			client, err := vaultclient.New(vaultclient.Config{Address: "http://127.0.0.1", Auth: vaultclient.Token(p.server.Token), Transport: w, ShowReasons: true})
-			if err != nil {
-				t.Fatal(err)
-			}
-			p.engine = engine.New(client)
+			p.engine = engine.New(p.connect(w))
 			p.write("roles/r", object{"prefix": "former"})
 			made := p.write("keys/made", object{"role": "r"}).text("api_key")
 			p.write("roles/r", object{"prefix": "present"})
@@ -66,10 +59,7 @@ func TestAFileEndsItsKeysAndKeepsOtherSecrets(t *testing.T) {
 				_, _ = fmt.Fprintf(&log, "GET / a-request-number-%d\n", i)
 			}
 			_, _ = fmt.Fprintf(&log, "env %s %s %s", made, foreign, base64.StdEncoding.EncodeToString([]byte("a "+imported)))
-			file := filepath.Join(t.TempDir(), "build.log")
-			if err := os.WriteFile(file, log.Bytes(), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			file := writeFile(t, filepath.Join(t.TempDir(), "build.log"), log.String())
 			said := p.typed(incidentOpenCommand(), "-yes", "-from="+file)
 			code := func(key string) string { return p.write("verify", object{"api_key": key}).text("code") }
 			if got := code(made) + " " + code(imported); got != want || strings.Contains(said, "Error: ") != older || strings.Contains(said, "too old") != older {

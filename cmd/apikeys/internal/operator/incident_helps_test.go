@@ -12,10 +12,7 @@ import (
 // incidentShows returns what incident show says of the incident leak, and the commands in it.
 func (o *office) incidentShows() (out string, commands []string) {
 	o.Helper()
-	code, out, errs := typed("incident show leak", "")
-	if code != exitOK {
-		o.Errorf("incident show: exit %d, %s", code, errs)
-	}
+	out = try(o.T, "incident show leak").exits(exitOK).out
 	_, steps, _ := strings.Cut(out, "Next steps:")
 	return out, shown(strings.ReplaceAll(steps, "'-reason=a false alarm'", "-reason=mistaken"))
 }
@@ -69,9 +66,7 @@ func TestASecondOperatorIsToldWhatIsTrue(t *testing.T) {
 	leaked := o.key(object{"role": "r"})
 	open := func(flags, want string) {
 		t.Helper()
-		if code, out, errs := typed("incident open -yes "+flags, leaked+"\n"); code != exitOK || !strings.Contains(out+errs, want) {
-			t.Errorf("incident open %s: exit %d, it does not say %q:\n%s%s", flags, code, want, out, errs)
-		}
+		try(t, "incident open -yes "+flags, leaked+"\n").exits(exitOK).says(want)
 	}
 	open("-id=one -mode=rotate -overlap-period=1h", "accepted until")
 	open("-id=two -mode=rotate -overlap-period=5m", "The old ones are still accepted")

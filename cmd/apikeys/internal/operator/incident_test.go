@@ -3,9 +3,7 @@
 package operator
 
 import (
-	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -14,12 +12,8 @@ func TestALogWithoutKeysIsNotCalledClean(t *testing.T) {
 	vault(t, map[string]any{"list roles": object{"keys": []string{"partner"}}, "roles/partner": object{"scan_pattern": `key_[0-9A-Za-z]{12}\b`},
 		"incidents/log": object{"sha256_found": []int{}, "has_imports": true}})
 	log := filepath.Join(t.TempDir(), "app.log")
-	if err := os.WriteFile(log, []byte("GET /legacy-0123456789 200\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if code, _, errs := typed("incident open -id=log -from="+log, ""); code != exitFailed || !strings.Contains(errs, "no API key of this mount was found") {
-		t.Errorf("exit %d, %s", code, errs)
-	}
+	writeFile(t, log, "GET /legacy-0123456789 200\n")
+	try(t, "incident open -id=log -from="+log).exits(exitFailed).warns("no API key of this mount was found")
 }
 
 // TestAnIncidentIsShownWhole checks that an incident is shown with its keys, what happened, who
@@ -29,10 +23,7 @@ func TestAnIncidentIsShownWhole(t *testing.T) {
 	incident := func(more object) object {
 		i := object{"id": "leak", "reason": "in a log", "reference": "SEC-4", "opened_time": "2026-01-31T10:00:00Z", "opened_by": "maria", "keys": 30, "affected": []any{key},
 			"versions": 1, "done": 1, "successors": 1, "timeline": []any{object{"time": "2026-01-31T11:00:00Z", "actor": "tom", "text": "called them"}}}
-		for field, value := range more {
-			i[field] = value
-		}
-		return i
+		return with(i, more)
 	}
 	ended := func(state string) []any { return []any{object{"item": "ended", "state": state, "evidence": "because"}} }
 	for name, tt := range map[string]struct {
@@ -80,17 +71,9 @@ func TestAnIncidentIsShownWhole(t *testing.T) {
 		"a role": {incident(object{"state": "completed", "mode": "end", "role": "partner", "keys": 0, "affected": nil, "checklist": ended("passed")}),
 			[]string{"Affected are the keys of the role partner", "apikeys keys -role=partner", "apikeys incident close leak\n"}, nil},
 	} {
-		vault(t, map[string]any{"incidents/leak": tt.answer})
-		code, out, errs := typed("incident show leak", "")
-		for _, want := range tt.says {
-			if code != exitOK || !strings.Contains(out, want) {
-				t.Errorf("%s: exit %d, no %q: %s\n%s", name, code, want, errs, out)
-			}
-		}
-		for _, not := range tt.silent {
-			if strings.Contains(out, not) {
-				t.Errorf("%s: it says %q\n%s", name, not, out)
-			}
-		}
+		t.Run(name, func(t *testing.T) {
+			vault(t, map[string]any{"incidents/leak": tt.answer})
+			try(t, "incident show leak").exits(exitOK).prints(tt.says...).omits(tt.silent...)
+		})
 	}
 }

@@ -48,9 +48,7 @@ func TestASignalEndsTheWaitForInput(t *testing.T) {
 func TestALogThatDoesNotEndCanBeLeft(t *testing.T) {
 	vault(t, map[string]any{"list roles": object{"keys": []string{}}})
 	pipe := filepath.Join(t.TempDir(), "log")
-	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, syscall.Mkfifo(pipe, 0o600))
 	opened := make(chan *os.File, 1)
 	go func() {
 		w, err := os.OpenFile(pipe, os.O_WRONLY, 0) // this waits until incident reads the pipe

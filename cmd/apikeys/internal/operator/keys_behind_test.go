@@ -45,10 +45,7 @@ func TestKeysThatAreLeftBehind(t *testing.T) {
 			vault(t, world)
 			code, out, errs := typed(line, "")
 			rows := strings.Split(strings.TrimSpace(out), "\n")
-			var names []string
-			for _, row := range rows[1:] {
-				names = append(names, strings.Fields(row)[0])
-			}
+			names := namesOf(out)
 			if got := strings.Join(names, " "); code != exitOK || got != want || !strings.Contains(errs, "apikeys watch -once NAME") ||
 				strings.Contains(errs, "clients are or were refused") != strings.Contains(want, "ended") {
 				t.Errorf("%s, an engine %s: exit %d, %s, want %s\n%s%s", line, engine, code, got, want, out, errs)
@@ -66,9 +63,7 @@ func TestKeysThatAreLeftBehind(t *testing.T) {
 				}
 			}
 		}
-		if code, out, errs := typed("keys -left-behind -role=nobody", ""); code != exitFailed || out != "" || !strings.Contains(errs, "there is no such role. Roles: partner, trading") {
-			t.Errorf("a role that does not exist, an engine %s: exit %d\n%s%s", engine, code, out, errs)
-		}
+		try(t, "keys -left-behind -role=nobody").exits(exitFailed).printsOnly("").warns("there is no such role. Roles: partner, trading")
 	}
 }
 
@@ -77,13 +72,9 @@ func TestWithNobodyLeftBehindTheListSaysSo(t *testing.T) {
 	if code, out, errs := typed("keys -left-behind", ""); code != exitOK || strings.Count(out, "\n") != 1 || errs != "No client is left behind.\n" {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
-	if _, out, _ := typed("keys -left-behind -format=json", ""); out != "[]\n" {
-		t.Errorf("as JSON it is %s", out)
-	}
+	try(t, "keys -left-behind -format=json").printsOnly("[]\n")
 	for _, other := range []string{"-refused", "-sort=age", "-older=1d", "-unused=1d", "-uncollected", "-imported"} {
-		if code, out, errs := typed("keys -left-behind "+other, ""); code != exitUsage || out != "" || !strings.Contains(errs, "-left-behind can be combined only with -role") {
-			t.Errorf("with %s: exit %d\n%s%s", other, code, out, errs)
-		}
+		try(t, "keys -left-behind "+other).exits(exitUsage).printsOnly("").warns("-left-behind can be combined only with -role")
 	}
 }
 
@@ -100,15 +91,8 @@ func TestAllKeysWhoseClientsHaveNotMoved(t *testing.T) {
 	}
 	vault(t, world)
 	code, out, errs := typed("keys -left-behind -all", "")
-	var names []string
-	for line := range strings.Lines(out) {
-		names = append(names, strings.Fields(line)[0])
-	}
-	if got := strings.Join(names, " "); code != exitOK || got != "Name later well next ended" || !strings.Contains(out, "  20 %  ") {
+	if got := strings.Join(namesOf(out), " "); code != exitOK || !strings.HasPrefix(out, "Name ") || got != "later well next ended" || !strings.Contains(out, "  20 %  ") {
 		t.Errorf("exit %d, %s\n%s%s", code, got, out, errs)
-	}
-	if code, _, errs := typed("keys -all", ""); code != exitUsage || !strings.Contains(errs, "-all requires -left-behind") {
-		t.Errorf("exit %d, %s", code, errs)
 	}
 }
 
@@ -119,9 +103,7 @@ func TestTheEndIsThatOfTheClientsVersion(t *testing.T) {
 		"list rollovers": object{"keys": []string{"acme"}, "health": object{"on_track": 1}}, "keys/acme": object{"name": "acme", "role": "partner"},
 		"rollovers/acme": leavingAnswer("on_track", "missing", -day, object{"from": 2, "to": 3, "deadline": ago(-5 * day)}),
 	})
-	if _, out, errs := typed("keys -left-behind", ""); !strings.Contains(out, time.Now().Add(-day).UTC().Format(time.DateOnly)) {
-		t.Errorf("%s%s", out, errs)
-	}
+	try(t, "keys -left-behind").prints(time.Now().Add(-day).UTC().Format(time.DateOnly))
 }
 
 // TestClientsOfEachOldVersionAreNamed has a client on version 2, while the rollover is about version 1, whose clients
@@ -146,7 +128,5 @@ func TestAClientThatWillBeRefusedIsLeftBehind(t *testing.T) {
 		"list rollovers": object{"keys": []string{"quiet"}, "health": object{"on_track": 1}}, "keys/quiet": object{"name": "quiet", "role": "partner"},
 		"rollovers/quiet": leavingAnswer("on_track", "missing", -time.Hour, nil),
 	})
-	if code, out, errs := typed("keys -left-behind", ""); code != exitOK || !strings.Contains(out, "\nquiet ") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "keys -left-behind").exits(exitOK).prints("\nquiet ")
 }

@@ -5,7 +5,6 @@ package operator
 import (
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 )
@@ -15,7 +14,7 @@ import (
 func keyValueStore(t *testing.T) *[]string {
 	t.Helper()
 	written := &[]string{}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	serve(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
 			body, _ := io.ReadAll(r.Body)
 			*written = append(*written, r.URL.Path+" "+string(body))
@@ -24,10 +23,7 @@ func keyValueStore(t *testing.T) *[]string {
 		}
 		w.WriteHeader(http.StatusNotFound)
 		_, _ = io.WriteString(w, `{"errors":[]}`)
-	}))
-	t.Cleanup(server.Close)
-	t.Setenv("VAULT_ADDR", server.URL)
-	t.Setenv("VAULT_TOKEN", "a-token")
+	})
 	return written
 }
 
@@ -50,9 +46,7 @@ func TestAnotherEngineIsNoGoodNews(t *testing.T) {
 	}
 	// The code for a key is requested before the engine is checked. An answer without a code
 	// shows that it is another engine.
-	if code, out, errs := typed("handover acme -mount=team", ""); code != exitFailed || strings.Contains(out, "acme") || !strings.Contains(errs, "there is no API keys engine at team/") {
-		t.Errorf("handover: exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "handover acme -mount=team").exits(exitFailed).omits("acme").warns("there is no API keys engine at team/")
 }
 
 // TestARoleThatIsMistypedIsNamed checks that the error for an unknown role lists the
@@ -64,9 +58,7 @@ func TestARoleThatIsMistypedIsNamed(t *testing.T) {
 		t.Helper()
 		vault(t, world)
 		for _, line := range commands {
-			if code, out, errs := typed(line+" -role=nope", ""); code != exitFailed || out != "" || !strings.Contains(errs, says) {
-				t.Errorf("%s: exit %d, no %q\n%s%s", line, code, says, out, errs)
-			}
+			try(t, line+" -role=nope").exits(exitFailed).printsOnly("").warns(says)
 		}
 	}
 	check("Error: -role=nope: there is no such role. Roles: partner, trial\n")
@@ -81,23 +73,15 @@ func TestARoleThatIsMistypedIsNamed(t *testing.T) {
 func TestAReportHasTheKeysOfADeletedRole(t *testing.T) {
 	vault(t, map[string]any{"evidence": object{"complete_since": "2026-01-05T00:00:00Z", "versions": []any{
 		object{"key_id": "Exam9leKey9d", "name": "gone", "role": "former", "version": 4, "ended_time": "2026-02-02T10:00:00Z", "ended_by": "alice", "state": "revoked"}}}})
-	if code, out, errs := typed("report -role=former", ""); code != exitOK || !strings.Contains(out, "gone  former  deleted") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "report -role=former").exits(exitOK).prints("gone  former  deleted")
 }
 
 // TestNothingIsSaidInWords checks that a command without results says so.
 func TestNothingIsSaidInWords(t *testing.T) {
 	world := map[string]any{"inventory": object{"keys": []any{}}, "refusals": object{"keys": []any{}, "more": 2, "known_since": "2026-01-05T10:20:00Z"}}
 	vault(t, world)
-	says := func(line, want string) {
-		t.Helper()
-		if code, _, errs := typed(line, ""); code != exitOK || !strings.Contains(errs, want) {
-			t.Errorf("%s: exit %d, no %q: %s", line, code, want, errs)
-		}
-	}
-	says("keys", "There are no keys.")
-	says("keys -refused", "No client is refused, as far as is known since 2026-01-05 10:20 UTC.\n2 keys more were refused in the last day")
+	try(t, "keys").exits(exitOK).warns("There are no keys.")
+	try(t, "keys -refused").exits(exitOK).warns("No client is refused, as far as is known since 2026-01-05 10:20 UTC.\n2 keys more were refused in the last day")
 	world["inventory"] = inventory()
-	says("keys -unused=365d -older=300d", "Looked at 3 keys: none matches.")
+	try(t, "keys -unused=365d -older=300d").exits(exitOK).warns("Looked at 3 keys: none matches.")
 }

@@ -27,13 +27,29 @@ func isEngine(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
+// serve starts a server that commands take for Vault, and returns its address.
+func serve(t *testing.T, handler http.HandlerFunc) string {
+	t.Helper()
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	t.Setenv("VAULT_ADDR", server.URL)
+	t.Setenv("VAULT_TOKEN", "a-token")
+	return server.URL
+}
+
+// refuse answers with an error of Vault. text is the content of a string in JSON.
+func refuse(w http.ResponseWriter, status int, text string) {
+	w.WriteHeader(status)
+	_, _ = fmt.Fprint(w, `{"errors":["`+text+`"]}`)
+}
+
 // vault starts a Vault with these answers by path below the mount, and 404 for all other
 // paths. An answer is data, several pages of data, or the status of a refusal. It returns
 // the number of requests, without those for the version of the plugin.
 func vault(t *testing.T, answers map[string]any) *atomic.Int64 {
 	t.Helper()
 	asked := &atomic.Int64{}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	serve(t, func(w http.ResponseWriter, r *http.Request) {
 		if answers["info"] == nil && isEngine(w, r) {
 			return
 		}
@@ -47,8 +63,7 @@ func vault(t *testing.T, answers map[string]any) *atomic.Int64 {
 		}
 		data, known := answers[path]
 		if status, refused := data.(int); refused {
-			w.WriteHeader(status)
-			_, _ = fmt.Fprint(w, `{"errors":["1 error occurred:\n\t* permission denied\n\n"]}`)
+			refuse(w, status, `1 error occurred:\n\t* permission denied\n\n`)
 			return
 		}
 		if !known {
@@ -65,25 +80,98 @@ func vault(t *testing.T, answers map[string]any) *atomic.Int64 {
 			}
 		}
 		_ = json.NewEncoder(w).Encode(object{"data": data})
-	}))
-	t.Cleanup(server.Close)
-	t.Setenv("VAULT_ADDR", server.URL)
-	t.Setenv("VAULT_TOKEN", "a-token")
+	})
 	t.Setenv("VAULT_MAX_RETRIES", "0")
 	return asked
+}
+
+// commandOf returns the command that a line names, and its arguments.
+func commandOf(streams Streams, line string) (*Command, []string) {
+	all, words := Commands(streams), strings.Fields(line)
+	if c := all[words[0]]; c != nil {
+		return c, words[1:]
+	}
+	return all[words[0]+" "+words[1]], words[2:]
 }
 
 // typed runs a command as it is typed.
 func typed(line, stdin string) (code int, stdout, stderr string) {
 	var out, err strings.Builder
-	all := Commands(Streams{In: strings.NewReader(stdin), Out: &out, Err: &err})
-	name, rest, _ := strings.Cut(line, " ")
-	if all[name] == nil {
-		verb, more, _ := strings.Cut(rest, " ")
-		name, rest = name+" "+verb, more
-	}
-	code = all[name].Run(strings.Fields(rest))
+	c, args := commandOf(Streams{In: strings.NewReader(stdin), Out: &out, Err: &err}, line)
+	code = c.Run(args)
 	return code, out.String(), err.String()
+}
+
+// outcome is what a command has done. Its methods check that, and return it for the next check.
+type outcome struct {
+	t         *testing.T
+	line      string
+	code      int
+	out, errs string
+}
+
+// try runs a command as it is typed, with an input if there is one.
+func try(t *testing.T, line string, stdin ...string) outcome {
+	code, out, errs := typed(line, strings.Join(stdin, ""))
+	return outcome{t, line, code, out, errs}
+}
+
+// each fails the test for each of the texts of which holds is not true.
+func (o outcome) each(texts []string, fault string, holds func(string) bool) outcome {
+	o.t.Helper()
+	for _, text := range texts {
+		if !holds(text) {
+			o.t.Errorf("%s: %s %q; exit %d\n%s\nstandard error:\n%s", o.line, fault, text, o.code, o.out, o.errs)
+		}
+	}
+	return o
+}
+
+func (o outcome) exits(code int) outcome {
+	o.t.Helper()
+	return o.each([]string{fmt.Sprint(code)}, "want the exit code", func(string) bool { return o.code == code })
+}
+
+// prints checks the standard output, warns the standard error, and says and omits both.
+func (o outcome) prints(texts ...string) outcome {
+	o.t.Helper()
+	return o.each(texts, "the output lacks", func(text string) bool { return strings.Contains(o.out, text) })
+}
+
+func (o outcome) warns(texts ...string) outcome {
+	o.t.Helper()
+	return o.each(texts, "the standard error lacks", func(text string) bool { return strings.Contains(o.errs, text) })
+}
+
+func (o outcome) says(texts ...string) outcome {
+	o.t.Helper()
+	return o.each(texts, "it does not say", func(text string) bool { return strings.Contains(o.out+o.errs, text) })
+}
+
+func (o outcome) omits(texts ...string) outcome {
+	o.t.Helper()
+	return o.each(texts, "it says", func(text string) bool { return !strings.Contains(o.out+o.errs, text) })
+}
+
+func (o outcome) printsTimes(n int, texts ...string) outcome {
+	o.t.Helper()
+	return o.each(texts, fmt.Sprint("want ", n, " times"), func(text string) bool { return strings.Count(o.out, text) == n })
+}
+
+func (o outcome) printsFirst(text string) outcome {
+	o.t.Helper()
+	return o.each([]string{text}, "the output does not begin with", func(string) bool { return strings.HasPrefix(o.out, text) })
+}
+
+func (o outcome) printsOnly(text string) outcome {
+	o.t.Helper()
+	return o.each([]string{text}, "the output is not", func(string) bool { return o.out == text })
+}
+
+// with adds fields to an object, and returns it.
+func with(base, more object) object {
+	maps.Copy(base, more)
+	return base
 }
 
 func ago(d time.Duration) string { return time.Now().Add(-d).UTC().Format(time.RFC3339) }
@@ -106,6 +194,14 @@ func inventory() []object {
 	}
 }
 
+// namesOf returns the first column of a table, without its header.
+func namesOf(table string) (names []string) {
+	for _, row := range strings.Split(strings.TrimSpace(table), "\n")[1:] {
+		names = append(names, strings.Fields(row)[0])
+	}
+	return names
+}
+
 func TestKeysShowsThoseThatAreAskedFor(t *testing.T) {
 	vault(t, map[string]any{"inventory": inventory()})
 	for line, want := range map[string]string{
@@ -119,13 +215,7 @@ func TestKeysShowsThoseThatAreAskedFor(t *testing.T) {
 		"keys -uncollected -older=30d": "",
 	} {
 		code, out, errs := typed(line, "")
-		var names []string
-		for i, row := range strings.Split(strings.TrimSpace(out), "\n") {
-			if fields := strings.Fields(row); i > 0 && len(fields) > 0 {
-				names = append(names, fields[0])
-			}
-		}
-		if got := strings.Join(names, " "); code != 0 || got != want || !strings.HasPrefix(out, "Name") {
+		if got := strings.Join(namesOf(out), " "); code != 0 || got != want || !strings.HasPrefix(out, "Name") {
 			t.Errorf("%s: exit %d, %s, want %s\n%s%s", line, code, got, want, out, errs)
 		}
 		var rows []engine.Key
@@ -143,13 +233,9 @@ func TestKeysThatWereNotRotatedSinceTheirImport(t *testing.T) {
 	rotated := object{"name": "rotated", "imported": true, "current_version": 2, "current_imported": false}
 	ended := object{"name": "ended", "imported": true}
 	vault(t, map[string]any{"inventory": object{"keys": []any{made, still, rotated, ended}}})
-	if code, out, errs := typed("keys -imported", ""); code != exitOK || strings.Count(out, "\n") != 2 || !strings.Contains(out, "\nstill ") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "keys -imported").exits(exitOK).printsTimes(2, "\n").prints("\nstill ")
 	vault(t, map[string]any{"inventory": object{"keys": []any{made, still, old}}})
-	if code, out, errs := typed("keys -imported", ""); code != exitFailed || out != "" || !strings.Contains(errs, "-imported needs a newer version of the plugin") {
-		t.Errorf("an engine that does not say it: exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "keys -imported").exits(exitFailed).printsOnly("").warns("-imported needs a newer version of the plugin")
 }
 
 // TestImportedKeysAreNotUnusedAtOnce checks that a key which was never used counts as unused only
@@ -159,9 +245,7 @@ func TestImportedKeysAreNotUnusedAtOnce(t *testing.T) {
 		return object{"name": name, "imported": true, "current_version": 1, "created_time": ago(1000 * day), "last_vault_rotation": ago(imported)}
 	}
 	vault(t, map[string]any{"inventory": object{"keys": []any{key("new", time.Minute), key("old", 91*day)}}})
-	if code, out, errs := typed("keys -unused=90d", ""); code != exitOK || strings.Count(out, "\n") != 2 || !strings.Contains(out, "\nold ") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "keys -unused=90d").exits(exitOK).printsTimes(2, "\n").prints("\nold ")
 }
 
 // TestAKeyWhoseUseCouldNotBeReadIsNotUnused checks that nobody is told to take such a key for unused.
@@ -170,14 +254,9 @@ func TestAKeyWhoseUseCouldNotBeReadIsNotUnused(t *testing.T) {
 		return object{"name": name, "current_version": 1, "created_time": ago(100 * day), "use_unread": unread}
 	}
 	vault(t, map[string]any{"evidence": object{}, "inventory": object{"keys": []any{key("unused", false), key("unread", true)}}})
-	code, out, errs := typed("keys -unused=90d", "")
-	if code != exitOK || strings.Count(out, "\n") != 2 || !strings.Contains(out, "\nunused ") || !strings.Contains(errs, "could not read when 1 key was last used") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "keys -unused=90d").exits(exitOK).printsTimes(2, "\n").prints("\nunused ").warns("could not read when 1 key was last used")
 	for _, line := range []string{"keys -sort=used", "report"} {
-		if _, out, errs := typed(line, ""); strings.Count(out, "unknown") != 1 {
-			t.Errorf("%s:\n%s%s", line, out, errs)
-		}
+		try(t, line).printsTimes(1, "unknown")
 	}
 }
 
@@ -185,18 +264,13 @@ func TestAKeyWhoseUseCouldNotBeReadIsNotUnused(t *testing.T) {
 // therefore, is as old as in the other system. A key without a current version is not older than anything.
 func TestImportedKeysAreAsOldAsTheyWere(t *testing.T) {
 	key := func(name string, more object) object {
-		maps.Copy(more, object{"name": name, "imported": true, "created_time": ago(1000 * day), "accepted_versions": []int{1, 2}})
-		return more
+		return with(object{"name": name, "imported": true, "created_time": ago(1000 * day), "accepted_versions": []int{1, 2}}, more)
 	}
 	vault(t, map[string]any{"evidence": object{}, "inventory": object{"keys": []any{
 		key("still", object{"current_version": 2, "current_imported": true, "last_vault_rotation": ago(day)}),
 		key("rotated", object{"current_version": 3, "current_imported": false, "last_vault_rotation": ago(day)}), key("revoked", object{})}}})
-	if code, out, errs := typed("keys -older=365d", ""); code != exitOK || strings.Count(out, "\n") != 2 || !strings.Contains(out, "\nstill ") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
-	}
-	if _, out, errs := typed("report -max-age=365d -format=csv", ""); !strings.Contains(out, ",1000,yes,") || strings.Count(out, ",yes,") != 1 {
-		t.Errorf("%s%s", out, errs)
-	}
+	try(t, "keys -older=365d").exits(exitOK).printsTimes(2, "\n").prints("\nstill ")
+	try(t, "report -max-age=365d -format=csv").prints(",1000,yes,").printsTimes(1, ",yes,")
 }
 
 func TestWhatIsTypedWronglyIsNamed(t *testing.T) {
@@ -218,6 +292,13 @@ func TestWhatIsTypedWronglyIsNamed(t *testing.T) {
 		"handover a -page=x":    {1, "-page must be a URL"},
 		"incident close":        {1, "the id of an incident"},
 		"incident open -mode=x": {1, "-mode must be replace, end, rotate or decide"},
+
+		"keys -all":                              {1, "-all requires -left-behind"},
+		"report -from=2026-02-01 -to=2026-02-01": {1, "-from must be a day before -to"},
+		"report -from=yesterday":                 {1, "-from must be a day"},
+		"ui -port=70000":                         {1, "-port must be from 1 to 65535, or 0 for a free one, got 70000"},
+		"ui -port=http":                          {1, "-port"},
+		"ui acme":                                {1, "too many arguments"},
 	} {
 		if code, out, errs := typed(line, ""); code != tt.code || !strings.Contains(errs, tt.err) || out != "" && line != "keys" {
 			t.Errorf("%s: exit %d, want %d and %q\n%s%s", line, code, tt.code, tt.err, out, errs)
@@ -250,18 +331,14 @@ func TestDoctorPutsTheWorstFirst(t *testing.T) {
 	if code != 3 {
 		t.Errorf("exit %d, want 3: %s\n%s", code, errs, out)
 	}
-	if _, out, _ := typed("doctor -format=markdown", ""); !strings.Contains(out, `a \*bold\* claim`) || !strings.HasPrefix(out, "- ") {
-		t.Errorf("the message is\n%s", out)
-	}
+	try(t, "doctor -format=markdown").prints(`a \*bold\* claim`).printsFirst("- ")
 }
 
 // TestATokenThatMayReadNothingIsNoGoodNews checks that doctor fails with such a token,
 // instead of saying that all is well.
 func TestATokenThatMayReadNothingIsNoGoodNews(t *testing.T) {
 	vault(t, map[string]any{"list incidents": 403, "list rollovers": 403, "inventory": 403, "list roles": 403, "list verifiers": 403, "list webhooks": 403})
-	if code, out, errs := typed("doctor", ""); code != 2 || out != "" || !strings.Contains(errs, "vault login") {
-		t.Errorf("exit %d: %s\n%s", code, errs, out)
-	}
+	try(t, "doctor").exits(exitFailed).printsOnly("").warns("vault login")
 }
 
 // TestOpeningAnIncidentAsksFirst checks that nothing changes without a yes, and that the
@@ -272,17 +349,12 @@ func TestOpeningAnIncidentAsksFirst(t *testing.T) {
 		"would": []any{object{"name": "acme", "versions": []int{1}, "successor": true, "in_use": "yes", "sources": []string{"eu", "default"}},
 			object{"name": "globex", "versions": []int{1}, "in_use": "no", "no_successor": "rotate it"}},
 		"checklist": []any{object{"item": "ended", "state": "passed", "evidence": "1 version of 1 key ended"}}}})
-	code, out, errs := typed("incident open -id=i -yes -reason=x", leaked+"\n")
-	if code != 0 || !strings.Contains(out, "refused: eu, unnamed source") || !strings.Contains(out, "1 version of 1 key ended") || strings.Contains(out+errs, leaked) ||
-		!strings.Contains(errs, "globex would get no new version: rotate it") {
-		t.Errorf("exit %d\n%s%s", code, out, errs)
-	}
+	try(t, "incident open -id=i -yes -reason=x", leaked+"\n").exits(exitOK).omits(leaked).
+		prints("refused: eu, unnamed source", "1 version of 1 key ended").warns("globex would get no new version: rotate it")
 	if code, out, errs := typed("incident open -id=i -yes -format=json", leaked+"\n"); code != 0 || !json.Valid([]byte(out)) || !strings.Contains(errs, "refused: eu") {
 		t.Errorf("as JSON: exit %d\n%s%s", code, out, errs)
 	}
-	if code, _, errs := typed("incident open -id=i", leaked+"\n"); code != 0 || !strings.Contains(errs, "Nothing was changed") {
-		t.Errorf("without an answer: exit %d, %s", code, errs)
-	}
+	try(t, "incident open -id=i", leaked+"\n").exits(exitOK).warns("Nothing was changed")
 }
 
 // TestAReportHasTheAgeOfEachKeyAndWhatEnded checks each format of the report, with a
@@ -299,12 +371,7 @@ func TestAReportHasTheAgeOfEachKeyAndWhatEnded(t *testing.T) {
 		"html":  {"<th scope=\"col\">Key</th>", "&lt;b&gt;left&lt;/b&gt;"},
 		"json":  {`"complete_since": "2026-01-05T00:00:00Z"`, `"exception": true`, `"created_by": "=jane"`, `"contact": "ops@acme.example"`},
 	} {
-		code, out, errs := typed("report -max-age=90d -format="+format, "")
-		for _, want := range words {
-			if code != 0 || !strings.Contains(out, want) {
-				t.Errorf("%s: exit %d, no %q: %s\n%s", format, code, want, errs, out)
-			}
-		}
+		try(t, "report -max-age=90d -format="+format).exits(exitOK).prints(words...)
 	}
 	// Whatever a user has chosen stays a text in a spreadsheet. An older plugin does not say who
 	// has made a key, nor what it may access.
@@ -313,25 +380,11 @@ func TestAReportHasTheAgeOfEachKeyAndWhatEnded(t *testing.T) {
 	old := object{"name": "old", "role": "partner", "state": "active", "current_version": 1, "custom_metadata": object{"original_name": "=Old & Co."}}
 	trial := object{"name": "trial", "role": "partner", "state": "active", "current_version": 1, "scopes": []string{}, "created_by": "joe", "expire_time": "2026-03-01T00:00:00Z"}
 	vault(t, map[string]any{"inventory": append(pages, object{"keys": []any{old, trial}}), "evidence": object{}})
-	_, out, _ := typed("report -format=csv", "")
-	for _, want := range []string{",'=jane,never,orders:read @all,2", ",ops@acme.example,", ",not recorded,never,not recorded,never,'=Old & Co.,,not recorded,", ",joe,2026-03-01 00:00,none,never,,,"} {
-		if !strings.Contains(out, want) {
-			t.Errorf("the spreadsheet has no %q:\n%s", want, out)
-		}
-	}
+	try(t, "report -format=csv").prints(",'=jane,never,orders:read @all,2", ",ops@acme.example,",
+		",not recorded,never,not recorded,never,'=Old & Co.,,not recorded,", ",joe,2026-03-01 00:00,none,never,,,")
 	// Without -max-age, the report does not say which keys are too old.
-	if _, out, _ := typed("report", ""); strings.Contains(out, "Too old") {
-		t.Errorf("the table is\n%s", out)
-	}
-	if _, out, _ := typed("report -format=csv", ""); !strings.Contains(out, "Days,Too old,Last version ended") || !strings.Contains(out, ",400,no limit given,") {
-		t.Errorf("the spreadsheet is\n%s", out)
-	}
-	if code, _, errs := typed("report -from=2026-02-01 -to=2026-02-01", ""); code != 1 || !strings.Contains(errs, "-from must be a day before -to") {
-		t.Errorf("exit %d: %s", code, errs)
-	}
-	if code, _, errs := typed("report -from=yesterday", ""); code != 1 || !strings.Contains(errs, "-from must be a day") {
-		t.Errorf("exit %d: %s", code, errs)
-	}
+	try(t, "report").omits("Too old")
+	try(t, "report -format=csv").prints("Days,Too old,Last version ended", ",400,no limit given,")
 }
 
 // TestAMailingIsSafeInASpreadsheet writes a contact that begins like a formula.
@@ -343,8 +396,14 @@ func TestAMailingIsSafeInASpreadsheet(t *testing.T) {
 		}},
 		"handover/acme": object{"code": "a-code", "name": "acme", "expire_time": "2126-01-12T08:00:00Z"},
 	})
-	code, out, errs := typed("handover acme nobody -page=https://keys.example.com/", "")
-	if want := "name,contact,link,last_day,old_key_ends\nacme,'=HYPERLINK(1),https://keys.example.com/#a-code,2126-01-11,2026-02-03 08:38\n"; out != want || code != 2 || !strings.Contains(errs, "nobody") {
-		t.Errorf("exit %d, %q, want %q: %s", code, out, want, errs)
+	try(t, "handover acme nobody -page=https://keys.example.com/").exits(exitFailed).warns("nobody").
+		printsOnly("name,contact,link,last_day,old_key_ends\nacme,'=HYPERLINK(1),https://keys.example.com/#a-code,2126-01-11,2026-02-03 08:38\n")
+}
+
+// must ends the test if there is an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -298,11 +298,7 @@ func (w *leakWorld) follow(name string) {
 			l.id, l.decided = "", true
 		}
 	case strings.HasPrefix(command, "vault write"):
-		path, body := strings.TrimPrefix(words[2], "apikeys/"), object{}
-		for _, field := range words[3:] {
-			name, value, _ := strings.Cut(field, "=")
-			body[name] = value
-		}
+		path, body := requestOf(command)
 		if at := slices.IndexFunc(w.leaks, func(l *knownLeak) bool { return path == "incidents/"+l.id }); at >= 0 && body["mode"] != nil {
 			w.decide(w.leaks[at], path, body)
 		} else {

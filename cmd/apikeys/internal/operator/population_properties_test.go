@@ -28,9 +28,7 @@ var properties = []func(*population, *look){noFalseCalm, noFalseAlarm, oneTruth,
 func (p *population) check() {
 	s, _ := p.session()
 	report, err := s.advisor().Examine(p.Context())
-	if err != nil {
-		p.Fatal(err)
-	}
+	must(p.T, err)
 	l := &look{rollover: p.read("rollovers/acme"), active: p.active()}
 	l.findings = slices.DeleteFunc(report.Findings, func(f advice.Finding) bool { return f.Incident != "" })
 	items := fmt.Sprint("clients ", l.rollover.text("clients"))
@@ -249,15 +247,10 @@ func (p *population) paste(command string, fresh bool) {
 		p.handOver()
 	}
 	for one := range strings.SplitSeq(command, " && ") {
-		words := slices.DeleteFunc(strings.Fields(one), func(w string) bool { return w == "-force" })
 		if !strings.HasPrefix(one, "vault write") {
 			continue
 		}
-		path, body := strings.TrimPrefix(words[2], "apikeys/"), object{}
-		for _, field := range words[3:] {
-			name, value, _ := strings.Cut(field, "=")
-			body[name] = value
-		}
+		path, body := requestOf(one)
 		limits, ends := p.limits(), p.ends()
 		answer := p.do(path, body)
 		if p.limits() != limits {

@@ -146,20 +146,21 @@ func newPopulation(t *testing.T) *population {
 	t.Helper()
 	time.Sleep(time.Until(time.Date(2026, 1, 5, 9, 0, 0, 0, time.UTC)))
 	server, err := devserver.New(t.Context(), devserver.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(server.Close)
 	p := &population{
 		T: t, server: server, tokens: map[int]string{}, taken: map[int]bool{}, planned: map[int][]func(){},
 		faults: map[string]string{}, unseen: map[string]bool{},
 	}
-	client, err := vaultclient.New(vaultclient.Config{Address: "http://127.0.0.1", Auth: vaultclient.Token(server.Token), Transport: p, ShowReasons: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.engine = engine.New(client)
+	p.engine = engine.New(p.connect(p))
 	return p
+}
+
+// connect returns a client that reaches the engine by a transport.
+func (p *population) connect(by http.RoundTripper) *vaultclient.Client {
+	client, err := vaultclient.New(vaultclient.Config{Address: "http://127.0.0.1", Auth: vaultclient.Token(p.server.Token), Transport: by, ShowReasons: true})
+	must(p.T, err)
+	return client
 }
 
 // RoundTrip passes a request to the engine, without a network.
@@ -208,9 +209,7 @@ func (p *population) tick() {
 
 func (p *population) restart() {
 	p.say("the engine is restarted")
-	if err := p.server.Restart(p.Context()); err != nil {
-		p.Fatal(err)
-	}
+	must(p.T, p.server.Restart(p.Context()))
 }
 
 // after plans something for so many steps from now.

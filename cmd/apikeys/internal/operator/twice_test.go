@@ -23,9 +23,7 @@ func TestAnIncidentProposesNoSecondCode(t *testing.T) {
 		t.Fatalf("the first operator reads:\n%s%s", out, errs)
 	}
 	o.paste(step)
-	if _, out, errs := typed("incident show log", ""); strings.Contains(out+errs, step) || !strings.Contains(out+errs, "incident note log -keys=acme") {
-		t.Errorf("the second operator reads:\n%s%s", out, errs)
-	}
+	try(t, "incident show log").omits(step).says("incident note log -keys=acme")
 }
 
 // TestAnExchangedKeyIsNamedAmongManyRollovers has more rollovers than doctor reads one by one. All are on track.

@@ -6,7 +6,6 @@ package operator
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"strings"
 	"syscall"
@@ -17,15 +16,13 @@ import (
 // an error that names the address of Vault, without a password in it. After the first
 // answer, Ctrl-C is the usual end of watch.
 func TestWhoeverGivesUpIsToldWhoHasNotAnswered(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	address := serve(t, func(_ http.ResponseWriter, r *http.Request) {
 		_ = syscall.Kill(os.Getpid(), syscall.SIGINT)
 		<-r.Context().Done()
-	}))
-	t.Cleanup(server.Close)
-	t.Setenv("VAULT_ADDR", strings.Replace(server.URL, "http://", "http://me:secret@", 1))
-	t.Setenv("VAULT_TOKEN", "a-token")
+	})
+	t.Setenv("VAULT_ADDR", strings.Replace(address, "http://", "http://me:secret@", 1))
 	code, out, errs := typed("watch", "")
-	if want := "Error: interrupted: Vault at " + server.URL + " had not answered yet\n"; code != exitFailed || out != "" || !strings.HasPrefix(errs, want) || strings.Contains(errs, "a-token") {
+	if want := "Error: interrupted: Vault at " + address + " had not answered yet\n"; code != exitFailed || out != "" || !strings.HasPrefix(errs, want) || strings.Contains(errs, "a-token") {
 		t.Errorf("exit %d, want %d and %q\n%s%s", code, exitFailed, want, out, errs)
 	}
 }

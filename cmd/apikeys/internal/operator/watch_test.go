@@ -50,9 +50,7 @@ func rollovers() map[string]any {
 func watching(t *testing.T, out *strings.Builder) *watch {
 	t.Helper()
 	client, err := vaultclient.New(vaultclient.Config{ShowReasons: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := &session{Console: &console.Console{Out: out, Err: out, Format: console.Table, Now: func() time.Time { return atNoon }}, engine: engine.New(client), commands: advice.Commands{Mount: "apikeys"}}
 	return &watch{session: s, board: newBoard(s.engine, s.Now, nil)}
 }
@@ -60,9 +58,7 @@ func watching(t *testing.T, out *strings.Builder) *watch {
 func TestTheFrameShowsTheWorstFirst(t *testing.T) {
 	vault(t, rollovers())
 	w := watching(t, &strings.Builder{})
-	if err := w.board.look(t.Context(), 5); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.board.look(t.Context(), 5))
 	lines, shown := w.frame(80, 24)
 	want := `2 rollovers, 1 at risk.
 
@@ -99,12 +95,7 @@ func TestWatchSaysThatASourceHasNoName(t *testing.T) {
 		"doctor":                        {"not known to have moved: unnamed source)."},
 		"doctor -format=json":           {"not known to have moved: default)."},
 	} {
-		_, out, errs := typed(line, "")
-		for _, want := range says {
-			if !strings.Contains(out, want) {
-				t.Errorf("%s does not say %q\n%s%s", line, want, out, errs)
-			}
-		}
+		try(t, line).prints(says...)
 	}
 	change := Change{State: underWay, Health: "at_risk", Left: []string{"default", "eu-west"}}
 	if line := change.line(); !strings.HasSuffix(line, "; left: unnamed source, eu-west") {
@@ -126,9 +117,7 @@ func TestWatchNamesTheNetworksOfAllOldVersions(t *testing.T) {
 		vault(t, answers)
 		w := watching(t, &strings.Builder{})
 		w.board = newBoard(w.engine, w.Now, []string{"acme"})
-		if err := w.board.look(t.Context(), 5); err != nil {
-			t.Fatal(err)
-		}
+		must(t, w.board.look(t.Context(), 5))
 		lines, _ := w.frame(200, 40)
 		return strings.Join(lines, "\n")
 	}
@@ -146,9 +135,7 @@ func TestWatchNamesTheNetworksOfAllOldVersions(t *testing.T) {
 func TestTheFrameFitsAnyTerminal(t *testing.T) {
 	vault(t, rollovers())
 	w := watching(t, &strings.Builder{})
-	if err := w.board.look(t.Context(), 5); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.board.look(t.Context(), 5))
 	for _, size := range [][2]int{{20, 5}, {20, 40}, {40, 12}, {200, 60}} {
 		lines, shown := w.frame(size[0], size[1])
 		if shown == 0 || shown < 2 && size[1] == 60 {
@@ -175,12 +162,8 @@ func TestALineTellsEachChangeOnce(t *testing.T) {
 	says := func(want ...string) {
 		t.Helper()
 		out.Reset()
-		if err := w.board.look(t.Context(), 5); err != nil {
-			t.Fatal(err)
-		}
-		if err := w.tell(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, w.board.look(t.Context(), 5))
+		must(t, w.tell())
 		got := strings.Split(strings.TrimSuffix(out.String(), "\n"), "\n")
 		if strings.Join(got, "\n") != strings.Join(want, "\n") {
 			t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -218,10 +201,7 @@ func TestWatchOnce(t *testing.T) {
 		"watch -once -format=json": {0, `"left":["eu-west","instance eu-west/pod-7"]`},
 		"watch -once -format=yaml": {0, "---\naccepted: false\n"},
 	} {
-		code, out, errs := typed(line, "")
-		if code != tt.code || !strings.Contains(out+errs, tt.says) {
-			t.Errorf("%s: exit %d, want %d and %q\n%s%s", line, code, tt.code, tt.says, out, errs)
-		}
+		try(t, line).exits(tt.code).says(tt.says)
 	}
 	_, out, _ := typed("watch -once -format=json", "")
 	for line := range strings.Lines(out) {
@@ -230,13 +210,9 @@ func TestWatchOnce(t *testing.T) {
 		}
 	}
 	delete(answers, "rollovers/acme")
-	if _, out, _ := typed("watch acme -once", ""); !strings.HasPrefix(out, "No rollover is under way.") {
-		t.Errorf("without a rollover it says\n%s", out)
-	}
+	try(t, "watch acme -once").printsFirst("No rollover is under way.")
 	answers["list rollovers"] = http.StatusForbidden
-	if code, _, errs := typed("watch", ""); code != 2 || !strings.Contains(errs, "your token may not read apikeys/rollovers") {
-		t.Errorf("exit %d: %s", code, errs)
-	}
+	try(t, "watch").exits(exitFailed).warns("your token may not read apikeys/rollovers")
 }
 
 // TestManyRolloversAreNotReadOneByOne counts the requests for 3000 rollovers.
@@ -256,9 +232,7 @@ func TestManyRolloversAreNotReadOneByOne(t *testing.T) {
 	asked := vault(t, answers)
 	w := watching(t, &strings.Builder{})
 	for range 3 {
-		if err := w.board.look(t.Context(), 3); err != nil {
-			t.Fatal(err)
-		}
+		must(t, w.board.look(t.Context(), 3))
 	}
 	if n := asked.Load(); n > 30 {
 		t.Errorf("3 looks took %d requests", n)
@@ -275,20 +249,14 @@ func TestAVaultThatGoesAwayIsWaitedFor(t *testing.T) {
 	vault(t, answers)
 	var out strings.Builder
 	w := watching(t, &out)
-	if err := w.heard(w.board.look(t.Context(), 5)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.heard(w.board.look(t.Context(), 5)))
 	answers["list rollovers"] = http.StatusServiceUnavailable
-	if err := w.heard(w.board.look(t.Context(), 5)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.heard(w.board.look(t.Context(), 5)))
 	if lines, shown := w.frame(80, 24); shown != 2 || !strings.Contains(strings.Join(lines, "\n"), "Vault has not answered for 0s") {
 		t.Errorf("%d are shown:\n%s", shown, strings.Join(lines, "\n"))
 	}
 	answers["list rollovers"] = object{"keys": []string{"acme"}}
-	if err := w.heard(w.board.look(t.Context(), 5)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.heard(w.board.look(t.Context(), 5)))
 	if want := "Vault does not answer"; !strings.Contains(out.String(), want) || !strings.HasSuffix(out.String(), "Vault answers again.\n") {
 		t.Errorf("it says %q", out.String())
 	}

@@ -7,7 +7,6 @@ package operator
 import (
 	"encoding/json"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"strings"
 	"syscall"
@@ -30,9 +29,7 @@ func (i *impatient) Write(p []byte) (int, error) {
 func TestWhoeverIsAskedForAKeyCanGiveUp(t *testing.T) {
 	asked := vault(t, nil)
 	in, open, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() { _, _ = in.Close(), open.Close() }()
 	errs := &impatient{}
 	why := Commands(Streams{In: in, Out: &strings.Builder{}, Err: errs})["why"]
@@ -46,12 +43,8 @@ func TestWhoeverIsAskedForAKeyCanGiveUp(t *testing.T) {
 func TestWhyTakesTheKeyItself(t *testing.T) {
 	vault(t, map[string]any{"identify": object{"name": "acme", "code": "VALID", "current_version": 2}, "keys/acme": object{"name": "acme", "enabled": true}})
 	const key = "key_Exam9leKey1d_secretSECRETsecret"
-	if code, out, errs := typed("why -", key+"\n"); code != exitOK || !strings.Contains(out, "acme is accepted") || strings.Contains(out+errs, key) {
-		t.Errorf("exit %d: %s%s", code, out, errs)
-	}
-	if code, _, errs := typed("why -", key+"\n"+key+"2\n"); code != exitFailed || !strings.Contains(errs, "expected one API key") || strings.Contains(errs, key) {
-		t.Errorf("two keys: exit %d: %s", code, errs)
-	}
+	try(t, "why -", key+"\n").exits(exitOK).prints("acme is accepted").omits(key)
+	try(t, "why -", key+"\n"+key+"2\n").exits(exitFailed).warns("expected one API key").omits(key)
 }
 
 // TestWhyKnowsLeasedAndDeletedKeys checks that why says whose a leaked key is if it is leased, and has no name, or if
@@ -62,9 +55,7 @@ func TestWhyKnowsLeasedAndDeletedKeys(t *testing.T) {
 		"The key acme was deleted. Its verification returns COMPROMISED.":                                 {"key_id": "Exam9leKey1d", "role": "partner", "code": "COMPROMISED", "name": "acme"},
 	} {
 		vault(t, map[string]any{"identify": id})
-		if code, out, errs := typed("why -", "key_Exam9leKey1d_secretSECRETsecret\n"); code != exitOK || !strings.Contains(out, want) {
-			t.Errorf("exit %d, not %q: %s%s", code, want, out, errs)
-		}
+		try(t, "why -", "key_Exam9leKey1d_secretSECRETsecret\n").exits(exitOK).prints(want)
 	}
 }
 
@@ -90,32 +81,22 @@ func TestWhyFindsACustomerByTheirOwnName(t *testing.T) {
 	answers := map[string]any{"keys/weiss": object{"name": "weiss", "enabled": true}, "inventory": object{"keys": []any{
 		key("weiss", "Weiß Maschinenbau SE", "it@weiss.example"), key("kohler", "Köhler Reisen e.K.", "ops@kohler.example"), key("kohler-2", "Köhler Bau", "ops@bau.example")}}}
 	engineOfNames(t, answers, object{"name": "weiss", "code": "VALID", "current_version": 1, "help": "none"})
-	for asked, want := range map[string]string{"weiß maschinenbau": "weiss is accepted", "it@weiss.example": "weiss is accepted"} {
+	ask := func(command string, args ...string) outcome {
 		var out, errs strings.Builder
-		if code := Commands(Streams{In: strings.NewReader(""), Out: &out, Err: &errs})["why"].Run([]string{asked}); code != exitOK || !strings.Contains(out.String(), want) {
-			t.Errorf("%s: exit %d, %s%s", asked, code, &out, &errs)
-		}
+		code := Commands(Streams{In: strings.NewReader(""), Out: &out, Err: &errs})[command].Run(args)
+		return outcome{t, command, code, out.String(), errs.String()}
 	}
-	var errs strings.Builder
-	if code := Commands(Streams{In: strings.NewReader(""), Out: &errs, Err: &errs})["watch"].Run([]string{"-once", "weiß maschinenbau"}); code != exitOK ||
-		!strings.Contains(errs.String(), "weiss has no rollover under way") {
-		t.Errorf("watch: exit %d, %s", code, &errs)
-	}
-	errs.Reset()
-	if code := Commands(Streams{In: strings.NewReader(""), Out: &errs, Err: &errs})["why"].Run([]string{"Köhler"}); code != exitFailed || !strings.Contains(errs.String(), "kohler (Köhler Reisen e.K.), kohler-2 (Köhler Bau)") {
-		t.Errorf("exit %d, %s", code, &errs)
-	}
-	errs.Reset()
-	if code := Commands(Streams{In: strings.NewReader(""), Out: &errs, Err: &errs})["why"].Run([]string{"Initech Ltd"}); code != exitFailed ||
-		!strings.Contains(errs.String(), `no customer has "Initech Ltd" in their name or contact`) {
-		t.Errorf("exit %d, %s", code, &errs)
-	}
+	ask("why", "weiß maschinenbau").exits(exitOK).prints("weiss is accepted")
+	ask("why", "it@weiss.example").exits(exitOK).prints("weiss is accepted")
+	ask("watch", "-once", "weiß maschinenbau").exits(exitOK).says("weiss has no rollover under way")
+	ask("why", "Köhler").exits(exitFailed).says("kohler (Köhler Reisen e.K.), kohler-2 (Köhler Bau)")
+	ask("why", "Initech Ltd").exits(exitFailed).says(`no customer has "Initech Ltd" in their name or contact`)
 }
 
 // engineOfNames starts a Vault that identifies only the key with the name in id.
 func engineOfNames(t *testing.T, answers map[string]any, id object) {
 	t.Helper()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	serve(t, func(w http.ResponseWriter, r *http.Request) {
 		if isEngine(w, r) {
 			return
 		}
@@ -126,19 +107,14 @@ func engineOfNames(t *testing.T, answers map[string]any, id object) {
 			_ = json.NewDecoder(r.Body).Decode(&asked)
 			data, known = id, asked["name"] == id["name"]
 			if name, _ := asked["name"].(string); strings.Contains(name, " ") {
-				w.WriteHeader(http.StatusBadRequest)
-				_, _ = w.Write([]byte(`{"errors":["name must be 1 to 128 characters"]}`))
+				refuse(w, http.StatusBadRequest, `name must be 1 to 128 characters`)
 				return
 			}
 		}
 		if !known {
-			w.WriteHeader(http.StatusNotFound)
-			_, _ = w.Write([]byte(`{"errors":["there is no key"]}`))
+			refuse(w, http.StatusNotFound, `there is no key`)
 			return
 		}
 		_ = json.NewEncoder(w).Encode(object{"data": data})
-	}))
-	t.Cleanup(server.Close)
-	t.Setenv("VAULT_ADDR", server.URL)
-	t.Setenv("VAULT_TOKEN", "a-token")
+	})
 }
