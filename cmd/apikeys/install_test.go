@@ -25,13 +25,9 @@ func TestCompletionIsSetUpInTheHomeOfTheEnvironment(t *testing.T) {
 	}
 	before := map[string]string{".bashrc": "alias ll='ls -l'", ".zshrc": "setopt autocd\n"}
 	for name, text := range before {
-		if err := os.WriteFile(filepath.Join(home, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(home, name), []byte(text), 0o600))
 	}
-	if err := os.MkdirAll(filepath.Join(home, ".config", "fish"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.MkdirAll(filepath.Join(home, ".config", "fish"), 0o700))
 	read := func(name string) string {
 		text, err := os.ReadFile(filepath.Join(home, name))
 		if err != nil && !os.IsNotExist(err) {
@@ -56,9 +52,7 @@ func TestCompletionIsSetUpInTheHomeOfTheEnvironment(t *testing.T) {
 	if bash, zsh := read(".bashrc"), read(".zshrc"); strings.TrimSpace(bash) != before[".bashrc"] || strings.Contains(zsh, "apikeys") || read(fish) != "" {
 		t.Errorf("afterwards there are\n%s\n%s\n%s", bash, zsh, read(fish))
 	}
-	if err := os.Chmod(filepath.Join(home, ".bashrc"), 0o400); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Chmod(filepath.Join(home, ".bashrc"), 0o400))
 	if code, out := typed("-autocomplete-install"); os.Geteuid() != 0 && (code != exitFailed || !strings.Contains(out, "These lines are for it")) {
 		t.Errorf("a file that cannot be written: exit %d, %s", code, out)
 	}

@@ -13,33 +13,20 @@ import (
 
 func TestCommandLine(t *testing.T) {
 	dir := t.TempDir()
-	good, bad := filepath.Join(dir, "good.hcl"), filepath.Join(dir, "bad.hcl")
-	if err := os.WriteFile(good, []byte(`listener "http" { address = "127.0.0.1:9180" }`), 0o600); err != nil {
-		t.Fatal(err)
+	file := func(name, text string) string {
+		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+		return filepath.Join(dir, name)
 	}
-	if err := os.WriteFile(bad, []byte("nonsense = 1\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	taken := filepath.Join(dir, "taken.hcl")
-	if err := os.WriteFile(taken, []byte(`listener "http" { address = "unix:`+dir+`/no/such/folder" }`), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	certless := filepath.Join(dir, "certless.hcl")
-	if err := os.WriteFile(certless, []byte(`listener "http" {
+	good, bad := file("good.hcl", `listener "http" { address = "127.0.0.1:9180" }`), file("bad.hcl", "nonsense = 1\n")
+	taken := file("taken.hcl", `listener "http" { address = "unix:`+dir+`/no/such/folder" }`)
+	withCertificate := func(cert string) string {
+		return `listener "http" {
   address       = "127.0.0.1:9180"
-  tls_cert_file = "`+dir+`/absent.pem"
-  tls_key_file  = "`+bad+`"
-}`), 0o600); err != nil {
-		t.Fatal(err)
+  tls_cert_file = "` + cert + `"
+  tls_key_file  = "` + bad + `"
+}`
 	}
-	pairless := filepath.Join(dir, "pairless.hcl")
-	if err := os.WriteFile(pairless, []byte(`listener "http" {
-  address       = "127.0.0.1:9180"
-  tls_cert_file = "`+good+`"
-  tls_key_file  = "`+bad+`"
-}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	certless, pairless := file("certless.hcl", withCertificate(dir+"/absent.pem")), file("pairless.hcl", withCertificate(good))
 	t.Setenv("VAULT_TOKEN", "not-a-token")
 	vault := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(vault.Close)
@@ -84,5 +71,13 @@ func TestCommandLine(t *testing.T) {
 		if code != c.code || !strings.Contains(stdout.String(), c.stdout) || !strings.Contains(stderr.String(), c.stderr) {
 			t.Errorf("apikeys %s: exit %d, want %d\nstdout: %s\nstderr: %s", c.args, code, c.code, &stdout, &stderr)
 		}
+	}
+}
+
+// must ends the test if there is an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -44,9 +44,7 @@ func start(t *testing.T, args ...string) (program *exec.Cmd, stdin io.Writer, st
 	stdin, errs[0] = program.StdinPipe()
 	stdout, errs[1] = program.StdoutPipe()
 	stderr, errs[2] = program.StderrPipe()
-	if err := errors.Join(append(errs[:], program.Start())...); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(append(errs[:], program.Start())...))
 	return program, stdin, stdout, stderr
 }
 
@@ -67,14 +65,10 @@ func lineWith(t *testing.T, from io.Reader, text string) string {
 func status(t *testing.T, client *http.Client, url string, header http.Header) int {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	r.Header = header
 	answer, err := client.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	_ = answer.Body.Close()
 	return answer.StatusCode
 }
@@ -85,14 +79,10 @@ func status(t *testing.T, client *http.Client, url string, header http.Header) i
 func TestTheGatewayOutlivesTheReadersOfItsLogs(t *testing.T) {
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "gw") //nolint:usetesting // the path of a socket is at most 104 bytes
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	config := filepath.Join(dir, "gateway.hcl")
-	if err := os.WriteFile(config, []byte(`listener "http" { address = "unix:`+dir+`/http" }`), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(config, []byte(`listener "http" { address = "unix:`+dir+`/http" }`), 0o600))
 	program, _, stdout, stderr := start(t, "gateway", "-config="+config)
 	lineWith(t, stderr, `"listening"`)
 	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
@@ -111,9 +101,7 @@ func TestTheGatewayOutlivesTheReadersOfItsLogs(t *testing.T) {
 	refuse(2000) // a pipe has room for some 400 lines
 	_, _ = stdout.Close(), stderr.Close()
 	refuse(100)
-	if err := program.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	must(t, program.Process.Signal(syscall.SIGTERM))
 	if err := program.Wait(); err != nil {
 		t.Errorf("it ended with %v", err)
 	}
@@ -132,9 +120,7 @@ func TestThePageOutlivesTheReaderOfItsLink(t *testing.T) {
 	if got := status(t, http.DefaultClient, link, nil); got != http.StatusOK {
 		t.Errorf("status %d", got)
 	}
-	if err := program.Process.Signal(syscall.SIGINT); err != nil {
-		t.Fatal(err)
-	}
+	must(t, program.Process.Signal(syscall.SIGINT))
 	said, _ := io.ReadAll(stderr)
 	if err := program.Wait(); program.ProcessState.ExitCode() != exitFailed || !strings.Contains(string(said), "broken pipe") {
 		t.Errorf("it ended with %v: %s", err, said)

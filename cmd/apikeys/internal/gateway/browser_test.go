@@ -45,7 +45,6 @@ func TestPreflightNeedsNoKey(t *testing.T) {
 	} {
 		g := newTestGateway(t, browserConfig(c.origins))
 		answer := g.ask(c.method, c.path, c.fields)
-		_ = answer.Body.Close()
 		if !strings.Contains(g.access.String(), `"code":"`+c.code+`"`) || (answer.StatusCode == http.StatusOK) != (c.code == "PREFLIGHT") {
 			t.Errorf("%s: %d, %s; want %s", name, answer.StatusCode, g.access, c.code)
 		}
@@ -78,7 +77,6 @@ func TestPagesMayReadAnswers(t *testing.T) {
 				client.Set("Origin", c.from)
 			}
 			answer := g.ask("GET", "/v1/orders", client)
-			_ = answer.Body.Close()
 			h := answer.Header
 			if answer.StatusCode != status || h.Get("Access-Control-Allow-Origin") != c.allowed || h.Get("Vary") != c.vary {
 				t.Errorf("%s: %d with %v; want %d, %s", name, answer.StatusCode, h, status, c.allowed)

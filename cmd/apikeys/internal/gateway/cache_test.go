@@ -34,12 +34,9 @@ func TestACacheReportsUses(t *testing.T) {
 		"1 " + goodKey + " 1 source\n": {"127.0.0.1:5555", http.StatusBadRequest, nil},
 	} {
 		counted = nil
-		r := httptest.NewRequest(http.MethodPost, "http://gateway"+UsesPath, strings.NewReader(body))
-		r.RemoteAddr = c.peer
-		w := httptest.NewRecorder()
-		g.ServeHTTP(w, r)
-		if w.Code != c.status || !slices.Equal(counted, c.want) {
-			t.Errorf("%q from %s: %d, counted %v; want %d, %v", body, c.peer, w.Code, counted, c.status, c.want)
+		w := g.from(c.peer, httptest.NewRequest(http.MethodPost, UsesPath, strings.NewReader(body)))
+		if w.StatusCode != c.status || !slices.Equal(counted, c.want) {
+			t.Errorf("%q from %s: %d, counted %v; want %d, %v", body, c.peer, w.StatusCode, counted, c.status, c.want)
 		}
 	}
 }
@@ -48,13 +45,9 @@ func TestACacheIsToldWhatAnAnswerDependsOn(t *testing.T) {
 	t.Parallel()
 	g := newTestGateway(t, testConfig)
 	for query, want := range map[string][2]string{"": {}, "?" + forCache: {"authorization,x-api-key,?", "shop"}} {
-		r := httptest.NewRequest(http.MethodGet, "http://gateway"+AuthPath+query, http.NoBody)
-		r.RemoteAddr = "127.0.0.1:5555"
-		r.Header = http.Header{"X-Api-Key": {goodKey}, "X-Forwarded-Method": {"GET"}, "X-Forwarded-Uri": {"/v1/orders"}}
-		w := httptest.NewRecorder()
-		g.ServeHTTP(w, r)
-		if got := [2]string{w.Header().Get(fieldPlaces), w.Header().Get(fieldSource)}; w.Code != http.StatusOK || got != want {
-			t.Errorf("%q: %d with %q, want %q", query, w.Code, got, want)
+		w := g.from("127.0.0.1:5555", ordersRequest(AuthPath+query))
+		if got := [2]string{w.Header.Get(fieldPlaces), w.Header.Get(fieldSource)}; w.StatusCode != http.StatusOK || got != want {
+			t.Errorf("%q: %d with %q, want %q", query, w.StatusCode, got, want)
 		}
 	}
 }

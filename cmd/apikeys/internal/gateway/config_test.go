@@ -5,12 +5,13 @@ package gateway
 import (
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/text/encoding/unicode"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier"
@@ -65,10 +66,12 @@ func TestLoadReadsAllOfIt(t *testing.T) {
 	dir := t.TempDir()
 	parts := strings.SplitAfter(wholeConfig, "first_fill      = true\n}\n")
 	for i, name := range []string{"a.hcl", "b.hcl"} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(parts[i]), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		writeFile(t, filepath.Join(dir, name), parts[i])
 	}
+	wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(wholeConfig)
+	must(t, err)
+	inUTF16 := filepath.Join(t.TempDir(), "gateway.hcl")
+	writeFile(t, inUTF16, wide)
 	want := Static{
 		Vaults: []Vault{{Client: vaultclient.Config{
 			Address: "https://vault.example.com:8200", Namespace: "team", Mount: "partners/apikeys", Timeout: 5 * time.Second,
@@ -84,11 +87,9 @@ func TestLoadReadsAllOfIt(t *testing.T) {
 		},
 		DecisionTimeout: 2 * time.Second, DrainDelay: time.Second, DrainTimeout: time.Minute,
 	}
-	for _, paths := range [][]string{{dir}, {filepath.Join(dir, "a.hcl"), filepath.Join(dir, "b.hcl")}} {
+	for _, paths := range [][]string{{dir}, {inUTF16}, {filepath.Join(dir, "a.hcl"), filepath.Join(dir, "b.hcl")}} {
 		c, _, err := load(paths...)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if !reflect.DeepEqual(c.Static, want) {
 			t.Errorf("%v: got %+v\nwant %+v", paths, c.Static, want)
 		}
@@ -101,9 +102,7 @@ func TestLoadReadsAllOfIt(t *testing.T) {
 func TestDefaults(t *testing.T) {
 	t.Parallel()
 	c, err := parse([]source{{"x", []byte(`listener "http" { address = "127.0.0.1:9180" }`)}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if c.Static.Vaults[0].Verifier.RequestTimeout != 0 || c.Static.Vaults[0].Verifier.Name == "" || c.Static.DrainTimeout != 20*time.Second || c.Static.DecisionTimeout != 5*time.Second || len(c.Policy.Proxies) != 2 || !c.Policy.Places.Bearer || len(c.Policy.Places.Fields) != 1 {
 		t.Errorf("got %+v", c)
 	}
@@ -132,6 +131,14 @@ listener "handover" {
 		if !strings.Contains(answer.Body.String(), want) {
 			t.Errorf("the page lacks %s: %s", want, answer.Body)
 		}
+	}
+}
+
+// refusedWith checks the error about a configuration, which must not repeat an API key.
+func refusedWith(t *testing.T, config, want string) {
+	t.Helper()
+	if _, err := parseText(config); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), goodKey) {
+		t.Errorf("%s\ngot %v, want %q", config, err, want)
 	}
 }
 
@@ -207,10 +214,7 @@ func TestFaultsAreNamed(t *testing.T) {
 		listener + `route "a" { source = "a b" }`:                                                                       `source must be`,
 		listener + "route \"a\" {\npublic = true\nscopes = [\"x\"]\n}":                                                  `a public route needs no key`,
 	} {
-		_, err := parse([]source{{"x.hcl", []byte(file)}})
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s\ngot %v, want %q", file, err, want)
-		}
+		refusedWith(t, file, want)
 	}
 	for _, p := range []string{"/", "/a", "/a/b/", "/.well-known/", "/v1/x-y_z~1/a:b@c,d=(e)*!$&'+"} {
 		if _, err := parse([]source{{"x.hcl", []byte(listener + `route "a" { path = "` + p + `" }`)}}); err != nil {

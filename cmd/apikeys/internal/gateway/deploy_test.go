@@ -15,18 +15,14 @@ func edgeSeries(t *testing.T) deploytest.Series {
 	t.Helper()
 	g := newTestGateway(t, testConfig)
 	v, err := verifier.New(verifier.Config{Engine: &hanging{}, Name: "edge"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	g.metrics.registry.MustRegister(verifierprom.NewCollector(v))
 	for _, reason := range Reasons() {
 		g.metrics.requests.WithLabelValues(ListenHTTP, "orders", string(reason))
 	}
 	g.metrics.seconds.WithLabelValues(ListenHTTP)
 	families, err := g.metrics.registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return deploytest.SeriesOf("../../../..", families)
 }
 

@@ -20,11 +20,7 @@ import (
 // program in docs/reference/gateway.md.
 func TestReferenceIsComplete(t *testing.T) {
 	t.Parallel()
-	content, err := os.ReadFile("../../../../docs/reference/gateway.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	page := string(content)
+	page := readFile(t, "../../../../docs/reference/gateway.md")
 	has := func(text string) {
 		t.Helper()
 		if !strings.Contains(page, text) {
@@ -55,9 +51,7 @@ func TestReferenceIsComplete(t *testing.T) {
 	g.metrics.requests.WithLabelValues("http", "x", "VALID")
 	g.metrics.seconds.WithLabelValues("http")
 	families, err := g.metrics.registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	found := 0
 	for _, f := range families {
 		if strings.HasPrefix(f.GetName(), "apikeys_gateway_") {
@@ -79,13 +73,10 @@ func TestReferenceIsComplete(t *testing.T) {
 // cache file.
 func TestTheKubernetesExample(t *testing.T) {
 	t.Parallel()
-	content, err := os.ReadFile("../../../../docs/how-to/examples/kubernetes/gateway.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	content := readFile(t, "../../../../docs/how-to/examples/kubernetes/gateway.yaml")
 	var config Config
 	var kept, mounted []string
-	for text := range strings.SplitSeq(string(content), "\n---\n") {
+	for text := range strings.SplitSeq(content, "\n---\n") {
 		var m struct {
 			Kind string
 			Data map[string]string
@@ -104,13 +95,11 @@ func TestTheKubernetesExample(t *testing.T) {
 				VolumeClaimTemplates []struct{ Metadata struct{ Name string } } `yaml:"volumeClaimTemplates"`
 			}
 		}
-		if err := yaml.Unmarshal([]byte(text), &m); err != nil {
-			t.Fatal(err)
-		}
+		must(t, yaml.Unmarshal([]byte(text), &m))
 		if m.Kind == "ConfigMap" {
-			if config, err = parse([]source{{"gateway.hcl", []byte(m.Data["gateway.hcl"])}}); err != nil {
-				t.Fatal(err)
-			}
+			var err error
+			config, err = parseText(m.Data["gateway.hcl"])
+			must(t, err)
 		}
 		for _, claim := range m.Spec.VolumeClaimTemplates {
 			kept = append(kept, claim.Metadata.Name)
@@ -140,17 +129,12 @@ func TestSystemdUnits(t *testing.T) {
 		t.Skip("SKIP: there is no systemd-analyze to check the units with; install systemd")
 	}
 	program, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	args := []string{"verify", "--man=no"}
 	dir := t.TempDir()
 	for _, name := range []string{"apikeys-gateway.service", "apikeys-gateway.socket"} {
-		content, err := os.ReadFile("../../../../deploy/systemd/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		writeFile(t, dir+"/"+name, strings.ReplaceAll(string(content), "ExecStart=/usr/local/bin/apikeys ", "ExecStart="+program+" "))
+		content := readFile(t, "../../../../deploy/systemd/"+name)
+		writeFile(t, dir+"/"+name, strings.ReplaceAll(content, "ExecStart=/usr/local/bin/apikeys ", "ExecStart="+program+" "))
 		args = append(args, dir+"/"+name)
 	}
 	if out, err := exec.Command(analyze, args...).CombinedOutput(); err != nil || len(out) > 0 {

@@ -28,9 +28,7 @@ func (g *testGateway) check(t testing.TB, method, path, client string, fields ma
 		}},
 	}}
 	answer, err := (&extAuthz{gateway: g.Gateway}).Check(asPeer(t.Context(), "127.0.0.1:9"), request)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return answer
 }
 

@@ -3,7 +3,6 @@
 package gateway
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -63,9 +62,7 @@ func (h *hanging) Report(ctx context.Context, _ verifier.Report) (verifier.Repor
 func makeKey(t *testing.T, id string) string {
 	t.Helper()
 	apiKey, err := token.New(rand.Reader, token.Format{}, id)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return apiKey
 }
 
@@ -84,9 +81,7 @@ func TestVaultThatHangs(t *testing.T) {
 	strangers := make([]string, flood)
 	for i := range strangers {
 		other, err := token.NewID(rand.Reader)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		strangers[i] = makeKey(t, other)
 	}
 	synctest.Test(t, func(t *testing.T) {
@@ -98,9 +93,7 @@ func TestVaultThatHangs(t *testing.T) {
 		settings := g.static.Vaults[0].Verifier
 		settings.Engine = e
 		v, err := verifier.New(settings)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		g.verifier = v
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -176,11 +169,8 @@ func TestAPanicIsUnavailableAndTellsNoKey(t *testing.T) {
 		g := newTestGateway(t, testConfig)
 		g.verifier = panicking{with}
 		answer := g.ask(http.MethodGet, "/v1/orders", http.Header{"X-Api-Key": {goodKey}})
-		var body bytes.Buffer
-		_, _ = body.ReadFrom(answer.Body)
-		_ = answer.Body.Close()
-		if answer.StatusCode != http.StatusServiceUnavailable || answer.Header.Get("Retry-After") == "" || body.String() != "unavailable\n" {
-			t.Errorf("over HTTP: %d %s", answer.StatusCode, body.String())
+		if answer.StatusCode != http.StatusServiceUnavailable || answer.Header.Get("Retry-After") == "" || answer.Body != "unavailable\n" {
+			t.Errorf("over HTTP: %d %s", answer.StatusCode, answer.Body)
 		}
 		denied := g.check(t, http.MethodGet, "/v1/orders", "203.0.113.9", map[string]string{"x-api-key": goodKey})
 		if denied.GetDeniedResponse().GetStatus().GetCode() != http.StatusServiceUnavailable || codes.Code(denied.GetStatus().GetCode()) != codes.Unavailable {
@@ -228,7 +218,6 @@ func TestTheProxyIsNotTheClient(t *testing.T) {
 			fields["X-Forwarded-For"] = []string{client}
 		}
 		answer := g.ask(http.MethodGet, "/v1/orders", fields)
-		_ = answer.Body.Close()
 		if answer.StatusCode != want {
 			t.Errorf("client %q: %d, want %d", client, answer.StatusCode, want)
 		}

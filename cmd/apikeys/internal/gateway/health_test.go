@@ -6,9 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 )
@@ -17,28 +15,18 @@ func TestHealthOverGRPC(t *testing.T) {
 	t.Parallel()
 	g := start(t, testConfig+"drain_delay = \"1500ms\"\n")
 	g.away.Store(true)
-	conn, err := grpc.NewClient("unix:"+g.dir+"/grpc", grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = conn.Close() }()
-	client := healthpb.NewHealthClient(conn)
+	client := healthpb.NewHealthClient(g.conn)
 	const authorization = "envoy.service.auth.v3.Authorization"
 	expect := func(want map[string]healthpb.HealthCheckResponse_ServingStatus) {
 		t.Helper()
-		for service, state := range want {
-			answer, err := client.Check(t.Context(), &healthpb.HealthCheckRequest{Service: service})
-			if err != nil || answer.GetStatus() != state {
-				t.Errorf("%q is %v, %v; want %v", service, answer.GetStatus(), err, state)
-			}
-		}
 		all, err := client.List(t.Context(), &healthpb.HealthListRequest{})
 		if err != nil || len(all.GetStatuses()) != len(want) {
 			t.Errorf("the list is %v, %v", all, err)
 		}
 		for service, state := range want {
-			if got := all.GetStatuses()[service].GetStatus(); got != state {
-				t.Errorf("%q is listed as %v, want %v", service, got, state)
+			answer, err := client.Check(t.Context(), &healthpb.HealthCheckRequest{Service: service})
+			if listed := all.GetStatuses()[service].GetStatus(); err != nil || answer.GetStatus() != state || listed != state {
+				t.Errorf("%q is %v, %v, and listed as %v; want %v", service, answer.GetStatus(), err, listed, state)
 			}
 		}
 	}
@@ -48,9 +36,7 @@ func TestHealthOverGRPC(t *testing.T) {
 		t.Errorf("a service that there is not: %v", err)
 	}
 	watch, err := client.Watch(t.Context(), &healthpb.HealthCheckRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	next := func(want healthpb.HealthCheckResponse_ServingStatus) {
 		t.Helper()
 		if answer, err := watch.Recv(); err != nil || answer.GetStatus() != want {

@@ -5,8 +5,6 @@ package gateway
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
-	"io"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -20,7 +18,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier"
 )
 
@@ -147,23 +144,19 @@ func (b *lockedBuffer) String() string {
 	return b.b.String()
 }
 
+func parseText(config string) (Config, error) { return parse([]source{{"x.hcl", []byte(config)}}) }
+
 func newTestGateway(t testing.TB, config string) *testGateway {
 	t.Helper()
-	c, err := parse([]source{{"test.hcl", []byte(config)}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	c, err := parseText(config)
+	must(t, err)
 	tg := &testGateway{keys: someKeys(), log: &lockedBuffer{}, access: &lockedBuffer{}}
 	read, err := readFiles(nil, c.Static.Listeners)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	// These loggers write at once, so that tests can read what they have caused.
 	logs := &Logs{events: slog.New(slog.NewJSONHandler(tg.log, nil)), requests: slog.New(slog.NewJSONHandler(tg.access, nil))}
 	tg.Gateway, err = newGateway(c, read, logs)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	tg.verifier = tg.keys
 	tg.health = func() verifier.Health { return verifier.Health{Ready: !tg.away.Load()} }
 	tg.run = func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
@@ -172,11 +165,34 @@ func newTestGateway(t testing.TB, config string) *testGateway {
 	return tg
 }
 
+// answered is an answer of the gateway.
+type answered struct {
+	StatusCode int
+	Header     http.Header
+	Body       string
+}
+
+// from passes a request of a peer to the gateway.
+func (g *testGateway) from(peer string, r *http.Request) answered {
+	r.RemoteAddr = peer
+	w := httptest.NewRecorder()
+	g.ServeHTTP(w, r)
+	sent := w.Result()
+	_ = sent.Body.Close()
+	return answered{sent.StatusCode, sent.Header, w.Body.String()}
+}
+
+// ordersRequest returns the question of a proxy about /v1/orders with a good key.
+func ordersRequest(target string) *http.Request {
+	r := httptest.NewRequest(http.MethodGet, target, http.NoBody)
+	r.Header = http.Header{"X-Api-Key": {goodKey}, "X-Forwarded-Method": {"GET"}, "X-Forwarded-Uri": {"/v1/orders"}}
+	return r
+}
+
 // ask asks the gateway about a request, as a trusted proxy does. client has the header
 // fields that the client has sent.
-func (g *testGateway) ask(method, uri string, client http.Header) *http.Response {
+func (g *testGateway) ask(method, uri string, client http.Header) answered {
 	r := httptest.NewRequest(http.MethodGet, "http://gateway"+AuthPath, http.NoBody)
-	r.RemoteAddr = "127.0.0.1:5555"
 	maps.Copy(r.Header, client)
 	for field, value := range map[string]string{"X-Forwarded-Method": method, "X-Forwarded-Uri": uri, "X-Forwarded-Host": "api.example.com"} {
 		r.Header[field] = append(r.Header[field], value)
@@ -184,14 +200,13 @@ func (g *testGateway) ask(method, uri string, client http.Header) *http.Response
 	if r.Header["X-Forwarded-For"] == nil {
 		r.Header["X-Forwarded-For"] = []string{"203.0.113.9"}
 	}
-	w := httptest.NewRecorder()
-	g.ServeHTTP(w, r)
-	return w.Result()
+	return g.from("127.0.0.1:5555", r)
 }
 
 func TestForwardAuth(t *testing.T) {
 	t.Parallel()
 	key := func(k string) http.Header { return http.Header{"X-Api-Key": {k}} }
+	acme := http.Header{"X-Consumer-Id": {"0aB3dE6gH9jK"}, "X-Consumer-Name": {"acme"}, "X-Consumer-Scopes": {"orders:read rates"}, "X-Key-Version": {"4"}}
 	bearer := func(k string) http.Header { return http.Header{"Authorization": {"Bearer " + k}} }
 	for _, c := range []struct {
 		name, method, uri string
@@ -200,15 +215,9 @@ func TestForwardAuth(t *testing.T) {
 		code              string
 		want              http.Header // the header of a 200, without Content-Length and identity fields that are empty
 	}{
-		{"valid", "GET", "/v1/orders/7?x=1", key(goodKey), 200, "VALID", http.Header{
-			"X-Consumer-Id": {"0aB3dE6gH9jK"}, "X-Consumer-Name": {"acme"}, "X-Consumer-Scopes": {"orders:read rates"}, "X-Key-Version": {"4"},
-		}},
-		{"valid bearer", "GET", "/v1/orders", bearer(goodKey), 200, "VALID", http.Header{
-			"X-Consumer-Id": {"0aB3dE6gH9jK"}, "X-Consumer-Name": {"acme"}, "X-Consumer-Scopes": {"orders:read rates"}, "X-Key-Version": {"4"},
-		}},
-		{"valid in the URL", "GET", "/v1/orders?api_key=" + goodKey, nil, 200, "VALID", http.Header{
-			"X-Consumer-Id": {"0aB3dE6gH9jK"}, "X-Consumer-Name": {"acme"}, "X-Consumer-Scopes": {"orders:read rates"}, "X-Key-Version": {"4"},
-		}},
+		{"valid", "GET", "/v1/orders/7?x=1", key(goodKey), 200, "VALID", acme},
+		{"valid bearer", "GET", "/v1/orders", bearer(goodKey), 200, "VALID", acme},
+		{"valid in the URL", "GET", "/v1/orders?api_key=" + goodKey, nil, 200, "VALID", acme},
 		{"retiring", "GET", "/v1/orders", key(retiringKey), 200, "VALID", http.Header{
 			"X-Consumer-Id": {"0aB3dE6gH9jK"}, "X-Consumer-Name": {"acme"}, "X-Consumer-Scopes": {"orders:read rates"}, "X-Key-Version": {"3"},
 			"Deprecation": {"@1767268800"}, "Sunset": {"Thu, 01 Jan 2026 13:00:00 GMT"}, "X-Key-Ends": {"Thu, 01 Jan 2026 13:00:00 GMT"}, "Link": {`<https://example.com/rotation>; rel="deprecation"`},
@@ -244,15 +253,13 @@ func TestForwardAuth(t *testing.T) {
 	} {
 		g := newTestGateway(t, testConfig)
 		answer := g.ask(c.method, c.uri, c.client)
-		body, _ := io.ReadAll(answer.Body)
-		_ = answer.Body.Close()
 		if answer.StatusCode != c.status || !strings.Contains(g.access.String(), `"code":"`+c.code+`"`) {
 			t.Errorf("%s: %d, log %s; want %d, %s", c.name, answer.StatusCode, g.access, c.status, c.code)
 		}
-		checkAnswer(t, c.name, answer, string(body), c.want)
+		checkAnswer(t, c.name, answer, c.want)
 		for _, secret := range []string{goodKey, retiringKey, boundKey, revokedKey, "goodgood", "kkkk", "?x=1", "/v1/orders"} {
-			if strings.Contains(g.access.String()+g.log.String()+string(body), secret) {
-				t.Errorf("%s: %s is told in %s%s%s", c.name, secret, g.access, g.log, body)
+			if strings.Contains(g.access.String()+g.log.String()+answer.Body, secret) {
+				t.Errorf("%s: %s is told in %s%s%s", c.name, secret, g.access, g.log, answer.Body)
 			}
 		}
 		if n := testutil.ToFloat64(g.metrics.requests.WithLabelValues("http", routeIn(g.access.String()), c.code)); n != 1 {
@@ -269,9 +276,9 @@ func routeIn(log string) string {
 
 // checkAnswer checks the body and all header fields of an answer. want has the fields of a
 // 200; those of a refusal are always the same.
-func checkAnswer(t *testing.T, name string, answer *http.Response, body string, want http.Header) {
+func checkAnswer(t *testing.T, name string, answer answered, want http.Header) {
 	t.Helper()
-	got := answer.Header.Clone()
+	got, body := answer.Header.Clone(), answer.Body
 	length := got.Get("Content-Length")
 	got.Del("Content-Length")
 	if answer.StatusCode == http.StatusOK {
@@ -313,29 +320,22 @@ func TestOnlyTrustedProxiesMayAsk(t *testing.T) {
 	t.Parallel()
 	g := newTestGateway(t, testConfig)
 	for peer, status := range map[string]int{"127.0.0.1:1": 200, "192.0.2.7:1": 200, "198.51.100.1:1": 403, "[2001:db8::1]:1": 403, "@": 200} {
-		r := httptest.NewRequest(http.MethodGet, AuthPath, http.NoBody)
-		r.RemoteAddr = peer
-		r.Header = http.Header{"X-Api-Key": {goodKey}, "X-Forwarded-Method": {"GET"}, "X-Forwarded-Uri": {"/v1/orders"}}
-		w := httptest.NewRecorder()
-		g.ServeHTTP(w, r)
-		if w.Code != status {
-			t.Errorf("%s: %d, want %d", peer, w.Code, status)
+		if got := g.from(peer, ordersRequest(AuthPath)).StatusCode; got != status {
+			t.Errorf("%s: %d, want %d", peer, got, status)
 		}
 	}
 	if !strings.Contains(g.access.String(), `"code":"UNTRUSTED_PROXY"`) {
 		t.Errorf("the log says %s", g.access)
 	}
-	w := httptest.NewRecorder()
-	g.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/auth/x", http.NoBody))
-	if w.Code != http.StatusNotFound {
-		t.Errorf("another path: %d", w.Code)
+	if got := g.from("192.0.2.1:1", ordersRequest("/auth/x")).StatusCode; got != http.StatusNotFound {
+		t.Errorf("another path: %d", got)
 	}
 }
 
 func TestWhatAVerifierIsAsked(t *testing.T) {
 	t.Parallel()
 	g := newTestGateway(t, testConfig)
-	_ = g.ask("GET", "/v1/orders", http.Header{"X-Api-Key": {goodKey}}).Body.Close()
+	g.ask("GET", "/v1/orders", http.Header{"X-Api-Key": {goodKey}})
 	if len(g.keys.asked) != 1 {
 		t.Fatalf("asked %d times", len(g.keys.asked))
 	}
@@ -367,8 +367,8 @@ func TestAccessLogLevels(t *testing.T) {
 	t.Parallel()
 	for level, want := range map[string]int{"off": 0, "refused": 1, "all": 2} {
 		g := newTestGateway(t, strings.Replace(testConfig, `"all"`, `"`+level+`"`, 1))
-		_ = g.ask("GET", "/v1/orders", http.Header{"X-Api-Key": {goodKey}}).Body.Close()
-		_ = g.ask("GET", "/v1/orders", nil).Body.Close()
+		g.ask("GET", "/v1/orders", http.Header{"X-Api-Key": {goodKey}})
+		g.ask("GET", "/v1/orders", nil)
 		if got := strings.Count(g.access.String(), "\n"); got != want {
 			t.Errorf("%s: %d lines, want %d", level, got, want)
 		}
@@ -406,13 +406,18 @@ func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
 // the gateway asks the wrong mount.
 func TestTheLogHasTheIDOfAKeyThatNobodyHas(t *testing.T) {
 	t.Parallel()
-	elsewhere, err := token.New(rand.Reader, token.Format{}, "Elsewhere001")
-	if err != nil {
-		t.Fatal(err)
-	}
+	elsewhere := makeKey(t, "Elsewhere001")
 	g := newTestGateway(t, testConfig)
-	_ = g.ask("GET", "/v1/orders", http.Header{"X-Api-Key": {elsewhere}}).Body.Close()
+	g.ask("GET", "/v1/orders", http.Header{"X-Api-Key": {elsewhere}})
 	if got := g.access.String(); !strings.Contains(got, `"code":"NOT_FOUND"`) || !strings.Contains(got, `"key_id":"Elsewhere001"`) || strings.Contains(got, elsewhere) {
 		t.Errorf("the log says %s", got)
+	}
+}
+
+// must ends the test if there is an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

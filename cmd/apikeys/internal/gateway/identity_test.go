@@ -34,13 +34,11 @@ const largestKey = "tm_live_Largest00001_largest"
 
 // headerOf returns the length that the header of an answer has on the wire, with the
 // status line.
-func headerOf(t *testing.T, answer *http.Response) int {
+func headerOf(t *testing.T, answer answered) int {
 	t.Helper()
 	var b strings.Builder
 	answer.Header.Set("Date", since.Format(http.TimeFormat))
-	if err := answer.Header.Write(&b); err != nil {
-		t.Fatal(err)
-	}
+	must(t, answer.Header.Write(&b))
 	return len("HTTP/1.1 200 OK\r\n") + b.Len() + len("\r\n")
 }
 
@@ -59,7 +57,6 @@ route "all" {}
 	g := newTestGateway(t, config)
 	g.keys.known[largestKey] = largest()
 	answer := g.ask("GET", "/v2", http.Header{"X-Api-Key": {largestKey}, "Origin": {"https://app.example.com"}})
-	_ = answer.Body.Close()
 	if n := headerOf(t, answer); answer.StatusCode != http.StatusOK || n > 4096 || n < 3000 {
 		t.Errorf("%d, with a header of %d bytes", answer.StatusCode, n)
 	}
@@ -86,7 +83,6 @@ route "all" {}
 	g = newTestGateway(t, strings.Replace(config, "identity {", "identity {\n  max_bytes = 24576", 1))
 	g.keys.known[largestKey] = largest()
 	answer = g.ask("GET", "/v2", http.Header{"X-Api-Key": {largestKey}})
-	_ = answer.Body.Close()
 	if got := answer.Header.Get(FieldScopes); got != strings.Join(largest().Scopes, " ") || answer.Header.Get(FieldOmitted) != "" {
 		t.Errorf("with room, %d bytes of scopes, omitted %q", len(got), answer.Header.Get(FieldOmitted))
 	}
@@ -133,7 +129,6 @@ func TestMetadataIsTextInFields(t *testing.T) {
 		result.Scopes = []string{"orders:read"}
 		g.keys.known[largestKey] = result
 		answer := g.ask("GET", "/v1/orders", http.Header{"X-Api-Key": {largestKey}, "X-Consumer-Tariff": {"forged"}})
-		_ = answer.Body.Close()
 		got := answer.Header["X-Consumer-Tariff"]
 		if len(got) != 1 || got[0] != want {
 			t.Errorf("%q became %q, want %q", text, got, want)
@@ -146,7 +141,6 @@ func TestMetadataIsTextInFields(t *testing.T) {
 	// For a key without this metadata, and on a public route, the field is there and empty.
 	for path, key := range map[string]string{"/v1/orders": goodKey, "/health": ""} {
 		answer := g.ask("GET", path, http.Header{"X-Api-Key": {key}})
-		_ = answer.Body.Close()
 		if got := answer.Header["X-Consumer-Tariff"]; len(got) != 1 || got[0] != "" {
 			t.Errorf("%s: %q", path, got)
 		}
@@ -176,9 +170,6 @@ func TestIdentityIsChecked(t *testing.T) {
 		"metadata = {\na = \"X-Consumer-A\"\nb = \"x-consumer-a\"\n}": "is taken",
 		"metadata = {\n" + many + "}":                                 "at most 8 fields, got 9",
 	} {
-		_, err := parse([]source{{"test.hcl", []byte(testConfig + "identity {\n" + text + "\n}")}})
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", text, err, want)
-		}
+		refusedWith(t, testConfig+"identity {\n"+text+"\n}", want)
 	}
 }

@@ -28,9 +28,7 @@ listener "leaks" {
 	send := func(by *githubtest.Sender) int {
 		t.Helper()
 		answer, err := client.Do(by.Message("http://gateway/any/path", "[]"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		_ = answer.Body.Close()
 		return answer.StatusCode
 	}

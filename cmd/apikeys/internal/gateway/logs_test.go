@@ -37,9 +37,7 @@ func lostLines(t *testing.T, logs *Logs, stream string) int {
 	t.Helper()
 	m := newMetrics(logs)
 	families, err := m.registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, f := range families {
 		for _, metric := range f.GetMetric() {
 			if f.GetName() == "apikeys_gateway_log_lines_lost_total" && metric.GetLabel()[0].GetValue() == stream {

@@ -3,6 +3,7 @@
 package gateway
 
 import (
+	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -355,16 +356,11 @@ func but(s string, escapes ...string) string {
 // It also decodes escapes that only appear then, as in %252f.
 func lenient(s string) string {
 	for _, c := range []byte("%/.\\;?# adminx=b") {
-		for _, code := range []string{hexOf(c), strings.ToUpper(hexOf(c))} {
+		for _, code := range []string{fmt.Sprintf("%02x", c), fmt.Sprintf("%02X", c)} {
 			s = strings.ReplaceAll(s, "%"+code, "\x01"+string(c))
 		}
 	}
 	return strings.ReplaceAll(s, "\x01", "")
-}
-
-func hexOf(c byte) string {
-	const digits = "0123456789abcdef"
-	return string([]byte{digits[c>>4], digits[c&15]})
 }
 
 // worstPaths returns paths with many readings, long ones, or both. Those with "too" in

@@ -36,7 +36,6 @@ func TestKeysInOtherSchemes(t *testing.T) {
 		"ApiKey " + goodKey: 401, basic("", goodKey): 401, basic(goodKey, revokedKey): 401, "": 401,
 	} {
 		answer := g.ask("GET", "/", http.Header{"Authorization": {value}})
-		_ = answer.Body.Close()
 		if answer.StatusCode != want {
 			t.Errorf("%.8s...: %d, want %d", value, answer.StatusCode, want)
 		}
@@ -87,9 +86,7 @@ listener "grpc" {
 	check := ordersCheck()
 	check.Attributes.Request.Http.Headers = nil
 	answer, err := g.grpc.Check(t.Context(), check)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	denied := answer.GetDeniedResponse()
 	if !strings.HasPrefix(denied.GetBody(), `{"type":"about:blank",`) || !strings.Contains(told(denied.GetHeaders()), "content-type=application/problem+json") {
 		t.Errorf("over gRPC: %v", answer)

@@ -24,9 +24,21 @@ import (
 
 func writeFile(t *testing.T, path, content string) {
 	t.Helper()
-	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path, []byte(content), 0o600))
+}
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	content, err := os.ReadFile(path)
+	must(t, err)
+	return string(content)
+}
+
+// watches makes path the configuration of the gateway, as if it had just been loaded from there.
+func (g *testGateway) watches(path string) {
+	g.paths = []string{path}
+	g.acted = lookOf(g.read())
+	g.seen = g.acted
 }
 
 // metric checks that the metrics of the gateway have this line.
@@ -43,25 +55,22 @@ func (g *testGateway) adminAnswer(path string) string {
 	return w.Body.String()
 }
 
-// orders returns the status for a request of /v1/orders with a good key.
-func (g *testGateway) orders() int {
-	answer := g.ask(http.MethodGet, "/v1/orders", http.Header{"X-Api-Key": {goodKey}})
-	_ = answer.Body.Close()
-	return answer.StatusCode
+// status returns the status for a request with a good key, and orders that for /v1/orders.
+func (g *testGateway) status(method, path string) int {
+	return g.ask(method, path, http.Header{"X-Api-Key": {goodKey}}).StatusCode
 }
+
+func (g *testGateway) orders() int { return g.status(http.MethodGet, "/v1/orders") }
 
 func TestReloadBySignal(t *testing.T) {
 	t.Parallel()
 	g := start(t, testConfig)
-	content, err := os.ReadFile(g.paths[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	writeFile(t, g.paths[0], strings.Replace(string(content), `["orders:read"]`, `["orders:delete"]`, 1))
+	content := readFile(t, g.paths[0])
+	writeFile(t, g.paths[0], strings.Replace(content, `["orders:read"]`, `["orders:delete"]`, 1))
 	g.reload <- syscall.SIGHUP
 	eventually(t, func() bool { return g.orders() == http.StatusForbidden })
 
-	writeFile(t, g.paths[0], strings.Replace(string(content), `route "orders" {`, `route "orders" { nonsense = 1`, 1))
+	writeFile(t, g.paths[0], strings.Replace(content, `route "orders" {`, `route "orders" { nonsense = 1`, 1))
 	g.reload <- syscall.SIGHUP
 	eventually(t, func() bool { return strings.Contains(g.log.String(), "the previous one still applies") })
 	if got := g.orders(); got != http.StatusForbidden {
@@ -74,7 +83,7 @@ func TestReloadBySignal(t *testing.T) {
 	}
 
 	// A setting that needs a restart keeps its value, and the log says so.
-	writeFile(t, g.paths[0], string(content)+"drain_timeout = \"1h\"\n")
+	writeFile(t, g.paths[0], content+"drain_timeout = \"1h\"\n")
 	g.reload <- syscall.SIGHUP
 	eventually(t, func() bool { return strings.Contains(g.log.String(), "need a restart") && g.orders() == http.StatusOK })
 	g.metric(t, `apikeys_gateway_config_last_reload_successful 1`)
@@ -86,11 +95,8 @@ func TestReloadBySignal(t *testing.T) {
 func TestFilesAreWatched(t *testing.T) {
 	t.Parallel()
 	g := start(t, testConfig)
-	content, err := os.ReadFile(g.paths[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	writeFile(t, g.paths[0], string(content)+"\n# changed\n")
+	content := readFile(t, g.paths[0])
+	writeFile(t, g.paths[0], content+"\n# changed\n")
 	eventually(t, func() bool { return strings.Contains(g.log.String(), "is reloaded") })
 }
 
@@ -101,9 +107,7 @@ func TestWatchWaitsForWholeFiles(t *testing.T) {
 	g := newTestGateway(t, testConfig)
 	file := filepath.Join(t.TempDir(), "gateway.hcl")
 	writeFile(t, file, testConfig)
-	g.paths = []string{file}
-	g.acted = lookOf(g.read())
-	g.seen = g.acted
+	g.watches(file)
 	look := func(what, want string) {
 		t.Helper()
 		before := g.log.String()
@@ -129,9 +133,7 @@ func TestWatchWaitsForWholeFiles(t *testing.T) {
 		t.Errorf("after a change: %d", got)
 	}
 
-	if err := os.Remove(file); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(file))
 	look("a file that is being replaced", "")
 	look("a file that is gone", "the previous one still applies")
 	look("that is said once", "")
@@ -162,27 +164,17 @@ func TestNoReloadOpensAllRoutes(t *testing.T) {
 	routes = `route "health"` + routes
 	writeFile(t, dir+"/gateway.hcl", rest)
 	writeFile(t, dir+"/routes.hcl", routes)
-	g.paths = []string{dir}
-	g.acted = lookOf(g.read())
-	g.seen = g.acted
-	status := func() int {
-		answer := g.ask(http.MethodPost, "/v1/orders", http.Header{"X-Api-Key": {goodKey}}) // the key does not have the scope orders:write
-		_ = answer.Body.Close()
-		return answer.StatusCode
-	}
+	g.watches(dir)
+	status := func() int { return g.status(http.MethodPost, "/v1/orders") } // the key does not have the scope orders:write
 
 	writeFile(t, dir+"/routes.hcl", "")
-	if err := g.reloadIfChanged(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, g.reloadIfChanged())
 	for _, reload := range []func() error{g.reloadIfChanged, g.Reload} { // the second look, and a signal
 		if err := reload(); err == nil || !strings.Contains(err.Error(), "if this is intended") {
 			t.Errorf("no routes: %v", err)
 		}
 	}
-	if err := os.Remove(dir + "/routes.hcl"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(dir+"/routes.hcl"))
 	if err := g.Reload(); err == nil {
 		t.Error("no file of routes was taken")
 	}
@@ -222,17 +214,11 @@ func TestNoReloadOpensTheRoutesOfAFile(t *testing.T) {
 	writeFile(t, dir+"/gateway.hcl", testConfig)
 	writeFile(t, dir+"/rest.hcl", `route "rest" {}`)
 	config, _, err := load(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	g := newTestGateway(t, testConfig)
 	g.policy.Store(newPolicy(config.Policy, listenerFiles{}))
 	g.paths = []string{dir}
-	status := func() int {
-		answer := g.ask(http.MethodGet, "/admin", http.Header{"X-Api-Key": {goodKey}}) // the key does not have the scope admin
-		_ = answer.Body.Close()
-		return answer.StatusCode
-	}
+	status := func() int { return g.status(http.MethodGet, "/admin") } // the key does not have the scope admin
 	for _, content := range []string{"", "# " + strings.ReplaceAll(admin, "\n", "\n# "), `drain_delay = "0s"`} {
 		writeFile(t, dir+"/admin.hcl", content)
 		for range 2 { // the second reload still knows that the file had routes
@@ -250,9 +236,7 @@ func TestNoReloadOpensTheRoutesOfAFile(t *testing.T) {
 	}
 
 	// If the file is deleted, its routes are no longer wanted.
-	if err := os.Remove(dir + "/admin.hcl"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(dir+"/admin.hcl"))
 	if err := g.Reload(); err != nil || status() != http.StatusOK {
 		t.Errorf("without the file: %v, %d", err, status())
 	}
@@ -277,13 +261,9 @@ listener "http" {
 	config = strings.NewReplacer("address = \"127.0.0.1:0\"", "address = \"unix:"+dir+"/h\"", "127.0.0.1:1", "unix:"+dir+"/g").Replace(config)
 	g = newTestGateway(t, config)
 	writeFile(t, dir+"/gateway.hcl", config)
-	g.paths = []string{dir + "/gateway.hcl"}
-	g.acted = lookOf(g.read())
-	g.seen = g.acted
+	g.watches(dir + "/gateway.hcl")
 	servers, err := g.listen(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := servers[2]
 	go func() { _ = s.serve() }()
 	t.Cleanup(func() {
@@ -312,62 +292,44 @@ listener "http" {
 
 func TestCertificatesAreWatched(t *testing.T) {
 	t.Parallel()
-	dir, err := os.MkdirTemp("", "gw") //nolint:usetesting // the path of a socket is at most 104 bytes
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	dir := shortDir(t)
 	first := newAuthority(t, dir)
 	first.issue(t, dir, "server")
 	client := first.issue(t, dir, "client")
 	g, ask := tlsGateway(t, dir)
-	if status, err := ask(first, client); err != nil || status != http.StatusOK {
-		t.Errorf("with a certificate: %d, %v", status, err)
+	const noConnection = 0
+	expect := func(when string, want int, ca *authority, certs ...tls.Certificate) {
+		t.Helper()
+		if status, err := ask(ca, certs...); status != want || (err != nil) != (want == noConnection) {
+			t.Errorf("%s: %d, %v, want %d", when, status, err, want)
+		}
 	}
-	if status, err := ask(first); err == nil {
-		t.Errorf("without a certificate: %d", status)
-	}
+	expect("with a certificate", http.StatusOK, first, client)
+	expect("without a certificate", noConnection, first)
 
 	// The authority, the certificate and the configuration are new, but the file with the key
 	// of the server is still the old one. Nothing changes.
-	config, err := os.ReadFile(g.paths[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	oldKey, err := os.ReadFile(dir + "/server.key")
-	if err != nil {
-		t.Fatal(err)
-	}
+	config := readFile(t, g.paths[0])
+	oldKey := readFile(t, dir+"/server.key")
 	second := newAuthority(t, dir)
 	second.issue(t, dir, "server")
-	newKey, err := os.ReadFile(dir + "/server.key")
-	if err != nil {
-		t.Fatal(err)
-	}
-	writeFile(t, dir+"/server.key", string(oldKey))
-	writeFile(t, g.paths[0], strings.Replace(string(config), `["orders:read"]`, `["orders:delete"]`, 1))
+	newKey := readFile(t, dir+"/server.key")
+	writeFile(t, dir+"/server.key", oldKey)
+	writeFile(t, g.paths[0], strings.Replace(config, `["orders:read"]`, `["orders:delete"]`, 1))
 	_ = g.reloadIfChanged()
 	if err := g.reloadIfChanged(); err == nil || !strings.Contains(err.Error(), "server.key") {
 		t.Errorf("a certificate without its key: %v", err)
 	}
-	if status, err := ask(first, client); err != nil || status != http.StatusOK {
-		t.Errorf("after a reload that failed: %d, %v", status, err)
-	}
+	expect("after a reload that failed", http.StatusOK, first, client)
 	g.metric(t, `apikeys_gateway_config_last_reload_successful 0`)
 
 	// With the new key, the certificate, the authority and the routes change together.
-	writeFile(t, dir+"/server.key", string(newKey))
+	writeFile(t, dir+"/server.key", newKey)
 	for range 2 {
-		if err := g.reloadIfChanged(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, g.reloadIfChanged())
 	}
-	if status, err := ask(first, client); err == nil {
-		t.Errorf("with the old authority: %d", status)
-	}
-	if status, err := ask(second, second.issue(t, dir, "client")); err != nil || status != http.StatusForbidden {
-		t.Errorf("with the new authority: %d, %v, want %d", status, err, http.StatusForbidden)
-	}
+	expect("with the old authority", noConnection, first, client)
+	expect("with the new authority", http.StatusForbidden, second, second.issue(t, dir, "client"))
 
 	// If the configuration cannot be used, a new certificate is not used either.
 	newAuthority(t, dir).issue(t, dir, "server")
@@ -375,9 +337,7 @@ func TestCertificatesAreWatched(t *testing.T) {
 	if err := g.Reload(); err == nil {
 		t.Error("nonsense was taken")
 	}
-	if status, err := ask(second, second.issue(t, t.TempDir(), "client")); err != nil || status != http.StatusForbidden {
-		t.Errorf("after nonsense: %d, %v, want %d", status, err, http.StatusForbidden)
-	}
+	expect("after nonsense", http.StatusForbidden, second, second.issue(t, t.TempDir(), "client"))
 }
 
 type authority struct {
@@ -395,12 +355,9 @@ func newAuthority(t *testing.T, dir string) *authority {
 	}
 	a.key = newKey(t)
 	der, err := x509.CreateCertificate(rand.Reader, a.cert, a.cert, &a.key.PublicKey, a.key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if a.cert, err = x509.ParseCertificate(der); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	a.cert, err = x509.ParseCertificate(der)
+	must(t, err)
 	a.pool.AddCert(a.cert)
 	writePEM(t, filepath.Join(dir, "ca.pem"), "CERTIFICATE", der)
 	return a
@@ -413,35 +370,25 @@ func (a *authority) issue(t *testing.T, dir, name string) tls.Certificate {
 		SerialNumber: big.NewInt(2), DNSNames: []string{"localhost"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, a.cert, &key.PublicKey, a.key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	keyDER, err := x509.MarshalECPrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	certFile, keyFile := filepath.Join(dir, name+".pem"), filepath.Join(dir, name+".key")
 	writePEM(t, certFile, "CERTIFICATE", der)
 	writePEM(t, keyFile, "EC PRIVATE KEY", keyDER)
 	pair, err := tls.LoadX509KeyPair(certFile, keyFile)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return pair
 }
 
 func newKey(t *testing.T) *ecdsa.PrivateKey {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return key
 }
 
 func writePEM(t *testing.T, path, kind string, der []byte) {
 	t.Helper()
-	if err := os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, path, string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})))
 }

@@ -26,6 +26,7 @@ import (
 type running struct {
 	*testGateway
 	http, admin *http.Client
+	conn        *grpc.ClientConn
 	grpc        authv3.AuthorizationClient
 	stop        context.CancelFunc
 	ended       chan error
@@ -37,9 +38,7 @@ type running struct {
 func shortDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "gw") //nolint:usetesting // the path of a socket is at most 104 bytes
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	return dir
 }
@@ -54,18 +53,14 @@ func start(t *testing.T, config string) *running {
 		`listener "admin" { address = "unix:` + dir + `/admin" }` + "\n"
 	r := &running{testGateway: newTestGateway(t, config), dir: dir, ended: make(chan error, 1), reload: make(chan os.Signal, 1)}
 	file := filepath.Join(dir, "gateway.hcl")
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, file, config)
 	r.paths = []string{file}
 	r.acted = lookOf(r.read())
 	r.http, r.admin = overSocket(dir+"/http"), overSocket(dir+"/admin")
 	conn, err := grpc.NewClient("unix:"+dir+"/grpc", grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
-	r.grpc = authv3.NewAuthorizationClient(conn)
+	r.conn, r.grpc = conn, authv3.NewAuthorizationClient(conn)
 	ctx, cancel := context.WithCancel(t.Context())
 	r.stop = cancel
 	ready := make(chan struct{})
@@ -99,10 +94,16 @@ func overSocket(path string) *http.Client {
 func get(t testing.TB, client *http.Client, path string, fields map[string]string) (status int, body string) {
 	t.Helper()
 	status, body, err := tryGet(client, path, fields)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return status, body
+}
+
+// answers checks the status of the answer to a request without a key, and a part of its body.
+func answers(t testing.TB, client *http.Client, path string, want int, text string) {
+	t.Helper()
+	if status, body := get(t, client, path, nil); status != want || !strings.Contains(body, text) {
+		t.Errorf("%s: %d %.300s, want %d %s", path, status, body, want, text)
+	}
 }
 
 func tryGet(client *http.Client, path string, fields map[string]string) (status int, body string, err error) {
@@ -142,9 +143,7 @@ func TestProbesAndMetrics(t *testing.T) {
 	if status, body := get(t, g.admin, "/-/healthy", nil); status != http.StatusOK || body != "healthy\n" {
 		t.Errorf("healthy: %d %s", status, body)
 	}
-	if status, body := get(t, g.admin, "/-/ready", nil); status != http.StatusOK || !strings.Contains(body, `"ready":true`) {
-		t.Errorf("ready: %d %s", status, body)
-	}
+	answers(t, g.admin, "/-/ready", http.StatusOK, `"ready":true`)
 	status, body := get(t, g.admin, "/metrics", nil)
 	for _, line := range []string{
 		`apikeys_gateway_requests_total{code="VALID",protocol="http",route="orders"} 1`,
@@ -157,24 +156,23 @@ func TestProbesAndMetrics(t *testing.T) {
 			t.Errorf("metrics have no %s", line)
 		}
 	}
-	if status, _ := get(t, g.http, "/metrics", nil); status != http.StatusNotFound {
-		t.Errorf("where proxies ask, metrics are answered with %d", status)
-	}
+	answers(t, g.http, "/metrics", http.StatusNotFound, "")
 }
 
 func TestDrainAnswersWhatIsUnderWay(t *testing.T) {
 	t.Parallel()
-	g := start(t, strings.Replace(testConfig, "\n", "\ndrain_delay = \"200ms\"\n", 1))
+	g := start(t, strings.Replace(testConfig, "\n", "\ndrain_delay = \"3s\"\n", 1))
 	g.keys.asking, g.keys.hold = make(chan struct{}), make(chan struct{})
 	type result struct {
 		status int
 		err    error
 	}
-	results := make(chan result, 2)
-	go func() {
-		status, _, err := tryGet(g.http, AuthPath, ordersWithKey)
+	results := make(chan result, 3)
+	ask := func(client *http.Client) {
+		status, _, err := tryGet(client, AuthPath, ordersWithKey)
 		results <- result{status, err}
-	}()
+	}
+	go ask(g.http)
 	go func() {
 		answer, err := g.grpc.Check(context.WithoutCancel(t.Context()), ordersCheck())
 		results <- result{int(answer.GetStatus().GetCode()) + 200, err}
@@ -188,11 +186,7 @@ func TestDrainAnswersWhatIsUnderWay(t *testing.T) {
 		status, body := get(t, g.admin, "/-/ready", nil)
 		return status == http.StatusServiceUnavailable && strings.Contains(body, `"draining":true`)
 	})
-	late := make(chan result, 1)
-	go func() {
-		status, _, err := tryGet(overSocket(g.dir+"/http"), AuthPath, ordersWithKey)
-		late <- result{status, err}
-	}()
+	go ask(overSocket(g.dir + "/http"))
 	<-g.keys.asking
 
 	// After it, no connection is accepted, but the listener for the admin still answers.
@@ -200,22 +194,17 @@ func TestDrainAnswersWhatIsUnderWay(t *testing.T) {
 		_, err := net.Dial("unix", g.dir+"/http")
 		return err != nil
 	})
-	if status, _ := get(t, g.admin, "/-/healthy", nil); status != http.StatusOK {
-		t.Errorf("healthy: %d", status)
-	}
+	answers(t, g.admin, "/-/healthy", http.StatusOK, "")
 	select {
 	case err := <-g.ended:
 		t.Fatalf("it ended with requests under way: %v", err)
 	default:
 	}
 	close(g.keys.hold)
-	for range 2 {
+	for range cap(results) {
 		if r := <-results; r.err != nil || r.status != http.StatusOK {
 			t.Errorf("a request under way: %d, %v", r.status, r.err)
 		}
-	}
-	if r := <-late; r.err != nil || r.status != http.StatusOK {
-		t.Errorf("a request in the delay: %d, %v", r.status, r.err)
 	}
 	if err := <-g.ended; err != nil {
 		t.Errorf("it ended with %v", err)
@@ -250,9 +239,7 @@ func TestTheVerifierIsClosedAfterTheDrain(t *testing.T) {
 		return errors.New("7 uses could not be reported")
 	}
 	ctx, stop := context.WithCancel(t.Context())
-	if err := g.Run(ctx, nil, func() { <-started; stop() }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, g.Run(ctx, nil, func() { <-started; stop() }))
 	if closed != 1 || strings.Count(g.log.String(), "7 uses could not be reported") != 1 {
 		t.Errorf("closed %d times, logged %s", closed, g.log)
 	}
@@ -297,9 +284,7 @@ func TestSocketsAreReplacedOnlyIfLeft(t *testing.T) {
 
 	left := filepath.Join(g.dir, "left")
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: left, Net: "unix"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l.SetUnlinkOnClose(false)
 	_ = l.Close()
 	third := newTestGateway(t, `listener "http" { address = "unix:`+left+`" }`)
@@ -310,9 +295,7 @@ func TestSocketsAreReplacedOnlyIfLeft(t *testing.T) {
 	_ = servers[0].listener.Close()
 
 	file := filepath.Join(g.dir, "file")
-	if err := os.WriteFile(file, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, nil, 0o600))
 	fourth := newTestGateway(t, `listener "http" { address = "unix:`+file+`" }`)
 	if _, err := fourth.listen(t.Context()); err == nil {
 		t.Error("a file was replaced by a socket")
@@ -332,15 +315,11 @@ func TestVaultThatIsNotThere(t *testing.T) {
 	dir := shortDir(t)
 	file := filepath.Join(dir, "gateway.hcl")
 	config := "vault {\n address = \"" + vault.URL + "\"\n timeout = 1\n}\nlistener \"http\" { address = \"unix:" + dir + "/http\" }\nlistener \"admin\" { address = \"unix:" + dir + "/admin\" }\n"
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, file, config)
 	logs := OpenLogs(io.Discard, io.Discard, slog.LevelInfo)
 	t.Cleanup(logs.Close)
 	g, err := New([]string{file}, logs)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	ready, ended := make(chan struct{}), make(chan error, 1)
 	go func() { ended <- g.Run(ctx, nil, func() { close(ready) }) }()
@@ -354,12 +333,8 @@ func TestVaultThatIsNotThere(t *testing.T) {
 			t.Errorf("%s: %d, want %d", key, status, want)
 		}
 	}
-	if status, body := get(t, overSocket(dir+"/admin"), "/-/ready", nil); status != http.StatusServiceUnavailable || !strings.Contains(body, `"feed_age_seconds":-1`) {
-		t.Errorf("ready: %d %s", status, body)
-	}
-	if status, body := get(t, overSocket(dir+"/admin"), "/metrics", nil); status != http.StatusOK || !strings.Contains(body, "apikeys_verifier_") {
-		t.Errorf("metrics have nothing of the verifier: %d", status)
-	}
+	answers(t, overSocket(dir+"/admin"), "/-/ready", http.StatusServiceUnavailable, `"feed_age_seconds":-1`)
+	answers(t, overSocket(dir+"/admin"), "/metrics", http.StatusOK, "apikeys_verifier_")
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)

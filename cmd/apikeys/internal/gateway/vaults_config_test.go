@@ -25,9 +25,7 @@ func TestEachVaultHasItsOwnVerifierSettings(t *testing.T) {
 			vaultHCL("eu", "a", `prefixes = ["tm_eu"]`, `timeout = "1s"`))},
 		{"b.hcl", []byte(vaultHCL("us", "b", "verifier {\nname = \"far\"\ncache_file = \"/var/cache\"\nfirst_fill = false\ncache_size = 7\n}"))},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want := []verifier.Config{
 		{Name: "edge", CacheFile: "/var/cache-eu", FirstFill: true, MaxStale: 5 * time.Minute, RequestTimeout: time.Second, VerifyTimeout: defaultDecisionTimeout},
 		{Name: "far", CacheFile: "/var/cache", CacheSize: 7, MaxStale: 5 * time.Minute, VerifyTimeout: defaultDecisionTimeout},
@@ -56,9 +54,6 @@ func TestAmbiguousVaultsAreRefused(t *testing.T) {
 		vaultHCL("eu", "a", `prefixes = ["`+goodKey+goodKey+`"]`):        `item 1`,
 		vaultHCL("eu", "a", `verifier { cache_file = "relative/file" }`): `vault "eu": verifier: cache_file must be an absolute path`,
 	} {
-		_, err := parse([]source{{"x.hcl", []byte(oneListener + blocks)}})
-		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), goodKey) {
-			t.Errorf("%s\ngot %v, want %q", blocks, err, want)
-		}
+		refusedWith(t, oneListener+blocks, want)
 	}
 }

@@ -37,9 +37,7 @@ func TestALinkWorksWithAnEngineThatHasNoRequestID(t *testing.T) {
 		v, err := newVault(Vault{
 			Client: vaultclient.Config{Address: server.URL, Auth: vaultclient.Anonymous{}}, Verifier: verifier.Config{Name: "edge"},
 		}, slog.New(slog.DiscardHandler), prometheus.NewRegistry())
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return v
 	}
 	vs := &vaults{all: []*vault{engine("eu", true), engine("us", false)}}

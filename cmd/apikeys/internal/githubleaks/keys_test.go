@@ -20,23 +20,15 @@ func TestKeysOfGitHub(t *testing.T) {
 	t.Parallel()
 	encoded := func(key any) string {
 		der, err := x509.MarshalPKIXPublicKey(key)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		text, err := json.Marshal(string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return string(text)
 	}
 	wide, err := ecdsa.GenerateKey(elliptic.P384(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	modern, _, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	good := githubtest.PublicKeys(t, githubtest.New(t, "one"), githubtest.New(t, "two"))
 	others := `{"key_identifier":"wide","key":` + encoded(&wide.PublicKey) + `},` +
 		`{"key_identifier":"modern","key":` + encoded(modern) + `},{"key_identifier":"none","key":"x"}`

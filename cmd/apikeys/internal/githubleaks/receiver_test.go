@@ -99,9 +99,7 @@ func (e *engine) Write(ctx context.Context, path string, body, _ any) error {
 func (e *engine) key(states ...record.State) (tokens []string) {
 	e.t.Helper()
 	id, err := token.NewID(rand.Reader)
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	r := &record.Record{KeyID: id}
 	for i, state := range states {
 		tokens = append(tokens, newToken(e.t, id))
@@ -114,9 +112,7 @@ func (e *engine) key(states ...record.State) (tokens []string) {
 func newToken(t *testing.T, id string) string {
 	t.Helper()
 	made, err := token.New(rand.Reader, token.Format{Prefix: "tm_live"}, id)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return made
 }
 
@@ -159,9 +155,7 @@ func newBench(t *testing.T) *bench {
 func (b *bench) metrics() string {
 	b.t.Helper()
 	families, err := b.registry.Gather()
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	must(b.t, err)
 	var text strings.Builder
 	for _, family := range families {
 		if _, err := expfmt.MetricFamilyToText(&text, family); err != nil {
@@ -191,9 +185,7 @@ func (b *bench) found(matches ...match) (status int, labels []string) {
 		}
 	}
 	body, err := json.Marshal(matches)
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	must(b.t, err)
 	w := b.send(b.github.Message("/leaks", string(body)))
 	if w.Code != http.StatusOK {
 		return w.Code, nil
@@ -265,9 +257,7 @@ func TestRealKeysAreReportedWithTheirPlaces(t *testing.T) {
 
 func (e *engine) idOf(made string) string {
 	parsed, err := token.Parse(made)
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	return parsed.KeyID
 }
 
@@ -470,5 +460,13 @@ func TestStrangersCannotFillTheMemory(t *testing.T) {
 	handler.unverified.Store(0)
 	if w := b.send(b.github.Message("/", "[ ]")); w.Code != http.StatusOK {
 		t.Errorf("with room again: %d", w.Code)
+	}
+}
+
+// must ends the test if there is an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

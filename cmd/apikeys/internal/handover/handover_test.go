@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 )
 
 // vault answers each request with its path and what it got.
@@ -94,35 +95,37 @@ func TestCustomersReachFourPathsOfVault(t *testing.T) {
 // TestOneAddressCannotUseUpTheLimitOfAll checks that each client has a limit of its own.
 func TestOneAddressCannotUseUpTheLimitOfAll(t *testing.T) {
 	t.Parallel()
-	handler := Handler(Config{Public: &url.URL{Path: "/"}, Vault: &vault{status: http.StatusOK}, Address: fromHeader, Log: slog.New(slog.DiscardHandler)})
-	ask := func(from string) int {
-		request := httptest.NewRequest(http.MethodPost, "/v1/apikeys/lookup-self", strings.NewReader("{}"))
-		request.Header.Set("From", from)
-		answer := httptest.NewRecorder()
-		handler.ServeHTTP(answer, request)
-		return answer.Code
-	}
-	answered := 0
-	for range 10 * atOnce {
-		if ask("192.0.2.7") == http.StatusOK {
-			answered++
+	synctest.Test(t, func(t *testing.T) { // no limit recovers while the machine is busy
+		handler := Handler(Config{Public: &url.URL{Path: "/"}, Vault: &vault{status: http.StatusOK}, Address: fromHeader, Log: slog.New(slog.DiscardHandler)})
+		ask := func(from string) int {
+			request := httptest.NewRequest(http.MethodPost, "/v1/apikeys/lookup-self", strings.NewReader("{}"))
+			request.Header.Set("From", from)
+			answer := httptest.NewRecorder()
+			handler.ServeHTTP(answer, request)
+			return answer.Code
 		}
-	}
-	if answered < atOnce || answered > 5*atOnce {
-		t.Errorf("%d of %d requests from one address were answered", answered, 10*atOnce)
-	}
-	if status := ask("192.0.2.8"); status != http.StatusOK {
-		t.Errorf("another address is answered %d", status)
-	}
-	answered = 0
-	for i := range 10 * atOnce { // a customer of a provider has so many addresses
-		if ask(fmt.Sprintf("2001:db8:1:2::%x", i+1)) == http.StatusOK {
-			answered++
+		answered := 0
+		for range 10 * atOnce {
+			if ask("192.0.2.7") == http.StatusOK {
+				answered++
+			}
 		}
-	}
-	if answered > 5*atOnce {
-		t.Errorf("%d of %d requests from one IPv6 network were answered", answered, 10*atOnce)
-	}
+		if answered < atOnce || answered > 5*atOnce {
+			t.Errorf("%d of %d requests from one address were answered", answered, 10*atOnce)
+		}
+		if status := ask("192.0.2.8"); status != http.StatusOK {
+			t.Errorf("another address is answered %d", status)
+		}
+		answered = 0
+		for i := range 10 * atOnce { // a customer of a provider has so many addresses
+			if ask(fmt.Sprintf("2001:db8:1:2::%x", i+1)) == http.StatusOK {
+				answered++
+			}
+		}
+		if answered > 5*atOnce {
+			t.Errorf("%d of %d requests from one IPv6 network were answered", answered, 10*atOnce)
+		}
+	})
 }
 
 func TestThePageSaysHowToGetTheClient(t *testing.T) {

@@ -4,7 +4,6 @@ package imports
 
 import (
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -31,15 +30,9 @@ func TestKeysAreImportedWithoutTheirProtection(t *testing.T) {
 		"rounded numbers of 16 digits":  {"x,1234567890123450\na,2234567890123450\nb,3234567890123450\nc,4234567890123450\n", nil, 0},
 		"numbers with all digits":       {"a,1234567890123450000\nb,1234567890123450001\n", []string{"1234567890123450000", "1234567890123450001"}, 0},
 	} {
-		f, err := Open(strings.NewReader("name,key,key2\n"+tt.rows), Options{})
-		if err != nil {
-			t.Fatal(name, err)
-		}
+		f, rows := rowsOf(t, "name,key,key2\n"+tt.rows, Options{})
 		var got []string
-		for row, err := range f.Rows() {
-			if err != nil {
-				t.Fatal(name, err)
-			}
+		for _, row := range rows {
 			if row.Fault != "" {
 				continue
 			}
@@ -57,13 +50,10 @@ func TestKeysAreImportedWithoutTheirProtection(t *testing.T) {
 func TestOtherCellsAreReadWithoutTheirProtection(t *testing.T) {
 	t.Parallel()
 	const base64 = "+aF3lqNlCLuKCQfYAc0cJ2M7UCOUNWzZ2vzQOcJrDzE="
-	f, err := Open(strings.NewReader("name,sha256,created,contact\n=\"00123\",'"+base64+",'2026-01-31,'+49 30 1234\n's-Hertogenbosch,=\""+digest+"\",=\"2026-01-31\",\n"), Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for row, err := range f.Rows() {
-		if err != nil || row.Fault != "" {
-			t.Fatal(row.Fault, err)
+	_, rows := rowsOf(t, "name,sha256,created,contact\n=\"00123\",'"+base64+",'2026-01-31,'+49 30 1234\n's-Hertogenbosch,=\""+digest+"\",=\"2026-01-31\",\n", Options{})
+	for _, row := range rows {
+		if row.Fault != "" {
+			t.Fatal(row.Fault)
 		}
 		metadata, _ := row.Item["custom_metadata"].(map[string]string)
 		got := []string{row.Original, row.Item["import_sha256"].(string), row.Item["import_created_time"].(string), metadata["contact"]} //nolint:errcheck // a panic fails the test

@@ -35,14 +35,8 @@ func TestDatesAsPeopleWriteThem(t *testing.T) {
 func TestADateIsReadAsTheOthersInItsColumn(t *testing.T) {
 	t.Parallel()
 	text := "name,key,created,expires\na," + key + "1,03/04/2026,03/04/2027\nb," + key + "2,,12/31/2027\nc," + key + "3,04/04/2026,\n"
-	f, err := Open(strings.NewReader(text), Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for row, err := range f.Rows() {
-		if err != nil {
-			t.Fatal(err)
-		}
+	_, rows := rowsOf(t, text, Options{})
+	for _, row := range rows {
 		switch row.Name {
 		case "a":
 			if !strings.Contains(row.Fault, "the date in the column created may begin") {
@@ -54,13 +48,8 @@ func TestADateIsReadAsTheOthersInItsColumn(t *testing.T) {
 			}
 		}
 	}
-	if f, err = Open(strings.NewReader(text), Options{Dates: DayFirst}); err != nil {
-		t.Fatal(err)
-	}
-	for row, err := range f.Rows() {
-		if err != nil {
-			t.Fatal(err)
-		}
+	_, rows = rowsOf(t, text, Options{Dates: DayFirst})
+	for _, row := range rows {
 		if row.Name == "a" && (row.Item["import_created_time"] != "2026-04-03T00:00:00Z" || row.Item["expire_time"] != "2027-04-03T23:59:59Z") {
 			t.Error(row.Item, row.Fault)
 		}

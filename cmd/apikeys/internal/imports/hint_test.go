@@ -66,10 +66,7 @@ func TestColumnsThatAreNotFoundAreNamed(t *testing.T) {
 // imported, there twice, or missing.
 func TestWhatIsTakenFromWhichColumnIsSaid(t *testing.T) {
 	t.Parallel()
-	f, err := Open(strings.NewReader("Notes,Key,Name,key,Notes\nx,"+key+"1,acme,y,z\n"), Options{Columns: map[string]string{FieldRole: "", FieldContact: "Mail"}, Metadata: []string{"Plan"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	f, _ := rowsOf(t, "Notes,Key,Name,key,Notes\nx,"+key+"1,acme,y,z\n", Options{Columns: map[string]string{FieldRole: "", FieldContact: "Mail"}, Metadata: []string{"Plan"}})
 	for _, tt := range []struct{ got, want []string }{
 		{f.Taken, []string{`name from "Name"`, `key from "Key"`}}, {f.Unused, []string{"Notes", "Notes"}}, {f.Twice, []string{"key"}}, {f.Missing, []string{"Plan", "Mail"}},
 	} {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
 )
@@ -18,6 +19,22 @@ const (
 	key    = "a-key-of-a-customer-"
 	digest = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 )
+
+// rowsOf opens a file that can be read to its end, and returns its rows.
+func rowsOf(t *testing.T, text string, o Options) (f *File, rows []Row) {
+	t.Helper()
+	f, err := Open(strings.NewReader(text), o)
+	if err != nil {
+		t.Fatalf("%.200s: %v", text, err)
+	}
+	for row, err := range f.Rows() {
+		if err != nil {
+			t.Fatalf("%.200s: %v", text, err)
+		}
+		rows = append(rows, row)
+	}
+	return f, rows
+}
 
 // read returns the rows of a file as "name=key", or "line: fault".
 func read(t *testing.T, text string, o Options) []string {
@@ -40,7 +57,14 @@ func read(t *testing.T, text string, o Options) []string {
 			if given == nil {
 				given = row.Item["import_sha256"]
 			}
-			rows = append(rows, fmt.Sprintf("%s=%s", row.Name, strings.TrimPrefix(fmt.Sprint(given), key)))
+			says := fmt.Sprintf("%s=%v", row.Name, given)
+			if row.Item["enabled"] == false {
+				says += " is blocked"
+			}
+			if more, ok := row.Item["import_previous"].([]string); ok {
+				says += " and " + strings.Join(more, " ")
+			}
+			rows = append(rows, strings.ReplaceAll(says, key, ""))
 		}
 	}
 	return rows
@@ -50,18 +74,15 @@ func read(t *testing.T, text string, o Options) []string {
 func TestFilesAsPeopleHaveThem(t *testing.T) {
 	t.Parallel()
 	table := "Customer;API key\r\nMüller & Söhne;" + key + "1\r\n;\r\n\"b;c\";" + key + "2\r\n"
-	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(table)
-	if err != nil {
-		t.Fatal(err)
+	encoded := func(e encoding.Encoding, text string) string {
+		text, err := e.NewEncoder().String(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return text
 	}
-	latin, err := charmap.Windows1252.NewEncoder().String(table)
-	if err != nil {
-		t.Fatal(err)
-	}
-	polish, err := charmap.Windows1250.NewEncoder().String("name,key\nŁódź," + key + "1\n")
-	if err != nil {
-		t.Fatal(err)
-	}
+	utf16, latin := encoded(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), table), encoded(charmap.Windows1252, table)
+	polish := encoded(charmap.Windows1250, "name,key\nŁódź,"+key+"1\n")
 	want := []string{"muller-sohne=1", "b-c=2"}
 	for name, tt := range map[string]struct {
 		text string
@@ -151,15 +172,9 @@ func TestStrayQuotesMakeNoNameOfAKey(t *testing.T) {
 		"a note that has a row": {"acme," + key + "1,\"one\nbar," + key + "2,two\"\nlast," + key + "4,\n", []string{"", "bar", "last"}},
 		"a note of two lines":   {"acme," + key + "1,\"one\ntwo\"\nlast," + key + "4,\n", []string{"acme", "last"}},
 	} {
-		f, err := Open(strings.NewReader("name,key,notes\n"+tt.rows), Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		_, rows := rowsOf(t, "name,key,notes\n"+tt.rows, Options{})
 		var names []string
-		for row, err := range f.Rows() {
-			if err != nil {
-				t.Fatal(err)
-			}
+		for _, row := range rows {
 			names = append(names, row.Original)
 			if strings.Contains(row.Original+row.Name+row.Fault, key) || row.Original == "" && row.Fault == "" {
 				t.Errorf("%s: line %d shows a key, or has no fault: %+v", name, row.Line, row)
@@ -198,15 +213,12 @@ func TestDigestsAreNotTakenForKeys(t *testing.T) {
 
 func TestWhatARowCanHave(t *testing.T) {
 	t.Parallel()
-	f, err := Open(strings.NewReader("Name,Key,E-Mail,Created,Active,Plan,Scopes,Notes,Kunden Nr.\n\"Super Mega Co., Ltd.\","+key+"1,a@b.example,2021-05-31,no,gold,read write,x,47\n"),
+	f, rows := rowsOf(t, "Name,Key,E-Mail,Created,Active,Plan,Scopes,Notes,Kunden Nr.\n\"Super Mega Co., Ltd.\","+key+"1,a@b.example,2021-05-31,no,gold,read write,x,47\n",
 		Options{Role: "partner", Metadata: []string{"Plan", "Kunden Nr"}})
-	if err != nil || !slices.Equal(f.Unused, []string{"Notes"}) {
-		t.Fatalf("unused are %q: %v", f.Unused, err)
+	if !slices.Equal(f.Unused, []string{"Notes"}) {
+		t.Errorf("unused are %q", f.Unused)
 	}
-	for row, err := range f.Rows() {
-		if err != nil {
-			t.Fatal(err)
-		}
+	for _, row := range rows {
 		got, err := json.Marshal(row.Item)
 		want := `{"custom_metadata":{"Plan":"gold","contact":"a@b.example","kunden-nr":"47","original_name":"Super Mega Co., Ltd."},"enabled":false,"import_created_time":"2021-05-31T00:00:00Z",` +
 			`"import_key":"` + key + `1","name":"super-mega-co-ltd","role":"partner","scopes":["read","write"]}`
@@ -241,14 +253,11 @@ func TestABlockedCustomerStaysBlocked(t *testing.T) {
 		"two columns":                   {"Active,Revoked", "yes,yes", Options{}, false, ""},
 		"two columns that agree":        {"Active,Revoked", "yes,no", Options{}, true, ""},
 	} {
-		f, err := Open(strings.NewReader("name,key,"+tt.header+"\nacme,"+key+"1,"+tt.cells+"\n"), tt.o)
-		if err != nil {
-			t.Fatal(name, err)
-		}
-		for row, err := range f.Rows() {
+		f, rows := rowsOf(t, "name,key,"+tt.header+"\nacme,"+key+"1,"+tt.cells+"\n", tt.o)
+		for _, row := range rows {
 			fault, isFault := tt.want.(string)
-			if err != nil || isFault != (row.Fault != "") || !strings.HasPrefix(row.Fault, fault) || !isFault && row.Item["enabled"] != tt.want || strings.Join(f.Status, " ") != tt.status {
-				t.Errorf("%s: enabled is %v, the fault %q, the status in %q: %v", name, row.Item["enabled"], row.Fault, f.Status, err)
+			if isFault != (row.Fault != "") || !strings.HasPrefix(row.Fault, fault) || !isFault && row.Item["enabled"] != tt.want || strings.Join(f.Status, " ") != tt.status {
+				t.Errorf("%s: enabled is %v, the fault %q, the status in %q", name, row.Item["enabled"], row.Fault, f.Status)
 			}
 		}
 	}

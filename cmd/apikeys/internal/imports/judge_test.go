@@ -99,13 +99,10 @@ func TestAWeakKeyIsImported(t *testing.T) {
 		"0000000000000000": true, "1234567890123456": true, "acme-api-key-2019": true, "passwordpassword1": true, "KEY-00000000001234": true,
 		"d14a7e90-3c58-4f26-9be1-08c7f2a65d3b": false, "kQ3vN8tYw2LxR5mZp0HsBd7JfUc4EaGi": false, "5f4dcc3b5aa765d61d8327deb882cf99": false, "4711940023841975": false,
 	} {
-		f, err := Open(strings.NewReader("name,key\nacme,"+key+"\n"), Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for row, err := range f.Rows() {
-			if err != nil || row.Item["import_key"] != key || row.Weak != want {
-				t.Errorf("%s: weak is %v, %s %v", key, row.Weak, row.Fault, err)
+		_, rows := rowsOf(t, "name,key\nacme,"+key+"\n", Options{})
+		for _, row := range rows {
+			if row.Item["import_key"] != key || row.Weak != want {
+				t.Errorf("%s: weak is %v, %s", key, row.Weak, row.Fault)
 			}
 		}
 	}

@@ -45,28 +45,7 @@ func TestKeysWithinACustomer(t *testing.T) {
 		"pages one after the other":     {`{"items":[{"id":"1","name":"acme","value":"` + key + `1"}]}{"items":[{"id":"2","name":"b","value":"` + key + `2"}]}`, []string{"acme=1", "b=2"}},
 		"keys of customers with ids":    {`[{"id":"cus_1","keys":[{"key":"` + key + `1"}]}]`, []string{"cus_1=1"}},
 	} {
-		f, err := Open(strings.NewReader(tt.text), Options{Now: time.Unix(1_800_000_000, 0)})
-		if err != nil {
-			t.Fatal(name, err)
-		}
-		var got []string
-		for row, err := range f.Rows() {
-			says := fmt.Sprintf("%s=%v", row.Name, row.Item["import_key"])
-			if row.Item["enabled"] == false {
-				says += " is blocked"
-			}
-			if more, ok := row.Item["import_previous"].([]string); ok {
-				says += " and " + strings.Join(more, " ")
-			}
-			switch {
-			case err != nil:
-				says = "error: " + err.Error()
-			case row.Fault != "":
-				says = fmt.Sprintf("%d: %s", row.Line, row.Fault)
-			}
-			got = append(got, strings.ReplaceAll(says, key, ""))
-		}
-		if !slices.EqualFunc(got, tt.want, strings.HasPrefix) {
+		if got := read(t, tt.text, Options{Now: time.Unix(1_800_000_000, 0)}); !slices.EqualFunc(got, tt.want, strings.HasPrefix) {
 			t.Errorf("%s:\n%q, want\n%q", name, got, tt.want)
 		}
 	}
@@ -94,13 +73,10 @@ func TestExportsOfKong(t *testing.T) {
 		return "_format_version: '3.0'\nconsumers:\n- id: " + id + "\n  username: acme\nkeyauth_credentials:\n- consumer: " + id + "\n  key: " + key + "1\n  ttl: " + ttl + "\n"
 	}
 	for ttl, want := range map[string]string{"1798761600": "2027-01-01T00:00:00Z", "~": "<nil>", "0": "<nil>", "3600": "the column ttl has a number of seconds", "86400": "the column ttl has a number of seconds"} {
-		f, err := Open(strings.NewReader(export(ttl)), Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for row, err := range f.Rows() {
-			if got := row.Fault + fmt.Sprint(row.Item["expire_time"]); err != nil || row.Name != "acme" || !strings.HasPrefix(got, want) {
-				t.Errorf("ttl %s: %s, %s, %v, want %s", ttl, row.Name, got, err, want)
+		_, rows := rowsOf(t, export(ttl), Options{})
+		for _, row := range rows {
+			if got := row.Fault + fmt.Sprint(row.Item["expire_time"]); row.Name != "acme" || !strings.HasPrefix(got, want) {
+				t.Errorf("ttl %s: %s, %s, want %s", ttl, row.Name, got, want)
 			}
 		}
 	}

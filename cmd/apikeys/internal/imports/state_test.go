@@ -16,15 +16,9 @@ var now = time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC)
 // ends, or the fault.
 func standing(t *testing.T, text string, columns map[string]string) (*File, []string) {
 	t.Helper()
-	f, err := Open(strings.NewReader(text), Options{Columns: columns, Now: now})
-	if err != nil {
-		t.Fatal(text, err)
-	}
+	f, rows := rowsOf(t, text, Options{Columns: columns, Now: now})
 	var all []string
-	for row, err := range f.Rows() {
-		if err != nil {
-			t.Fatal(text, err)
-		}
+	for _, row := range rows {
 		says := map[any]string{true: "enabled", false: "blocked", nil: "unsaid"}[row.Item["enabled"]]
 		if end := row.Item["expire_time"]; end != nil {
 			says += " " + fmt.Sprint(end)
