@@ -6,6 +6,7 @@ import (
 	"flag"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +15,10 @@ import (
 )
 
 var update = flag.Bool("update", false, "write the reference of the commands anew")
+
+// saidOnce matches what the help of many commands has, and the page says once.
+var saidOnce = regexp.MustCompile(strings.ReplaceAll(
+	` (Command Options:|The default is false\.|It can also be set by the environment variable VAULT_FORMAT\.)`, " ", `\s+`))
 
 // TestReferenceIsTheHelp compares docs/reference/commands.md with what -h prints. Options that
 // most commands have are on the page once. With
@@ -44,13 +49,11 @@ func TestReferenceIsTheHelp(t *testing.T) {
 	commonParts := slices.Sorted(maps.Keys(uses))
 	commonParts = slices.DeleteFunc(commonParts, func(part string) bool { return !global(part) })
 	var b strings.Builder
-	b.WriteString(head + mark + "\n## Global options\n\nThe commands also have these options. Help texts (`-h`) repeat them.\n\n```text\n" + strings.Join(commonParts, "\n\n") + "\n```\n")
+	b.WriteString(head + mark + "\n## Global options\n\nThe commands also have these options. An option without a value is off unless it says otherwise.\n\n```text\n" +
+		strings.Join(commonParts, "\n\n") + "\n```\n")
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		own := slices.DeleteFunc(strings.Split(strings.Trim(all[name].Help(), "\n"), "\n\n"), global)
-		if own[len(own)-1] == "Command Options:" {
-			own = own[:len(own)-1]
-		}
-		b.WriteString("\n## " + name + "\n\n" + all[name].Synopsis() + ".\n\n```text\n" + strings.Join(own, "\n\n") + "\n```\n")
+		b.WriteString("\n## " + name + "\n\n```text\n" + saidOnce.ReplaceAllString(strings.Join(own, "\n\n"), "") + "\n```\n")
 	}
 	if b.String() == string(page) {
 		return

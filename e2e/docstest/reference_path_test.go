@@ -22,6 +22,10 @@ var (
 	order = []logical.Operation{
 		logical.CreateOperation, logical.UpdateOperation, logical.PatchOperation, logical.ReadOperation, logical.ListOperation, logical.DeleteOperation,
 	}
+	methods = map[logical.Operation]string{
+		logical.CreateOperation: "POST", logical.UpdateOperation: "POST", logical.PatchOperation: "PATCH",
+		logical.ReadOperation: "GET", logical.ListOperation: "LIST", logical.DeleteOperation: "DELETE",
+	}
 )
 
 // pathName turns a pattern into what the pages write: roles/:role/rotate.
@@ -43,55 +47,55 @@ func slug(heading string) string {
 	return strings.NewReplacer(" ", "-", "/", "", ":", "", "`", "").Replace(strings.ToLower(heading))
 }
 
-func verbs(p *framework.Path) string {
-	var list []string
-	for _, op := range order {
-		if _, ok := p.Operations[op]; !ok {
-			continue
-		}
-		_, create := p.Operations[logical.CreateOperation]
-		verb := string(op)
-		if op == logical.UpdateOperation && !create {
-			verb = "write"
-		}
-		list = append(list, verb)
-	}
-	return strings.Join(list, ", ")
-}
-
 // pathText is what the reference says about a path.
 type pathText struct {
-	title, name, verbs, synopsis string
+	title, page string
 	// begin is the text before the fields, and end the text after the answer.
 	begin, end     string
 	fields, answer []row
 }
 
-// row describes one field.
-type row struct{ name, text string }
+// field is the description of a field, which several paths can share.
+type field struct{ head, name, kind, meaning string }
+
+// row is a field of one path. label is its name, in bold if the answer always has it.
+type row struct {
+	field
+	label string
+}
 
 const (
-	fieldsHead = "| field | type | default | meaning |\n|---|---|---|---|\n"
-	answerHead = "| response | type | always present | meaning |\n|---|---|---|---|\n"
+	fieldsHead = "| field | type | meaning |\n|---|---|---|\n"
+	answerHead = "| response (bold: always present) | type | meaning |\n|---|---|---|\n"
+	// brief is the number of words up to which a description only spells out the name of its field.
+	brief = 10
+)
+
+var (
+	// itemNames matches the sentence that names the fields of an item, and all after it.
+	itemNames = regexp.MustCompile(` Each (?:[a-z]+ )?has .*`)
+	// saidElsewhere matches what api.md says of all paths, and the values of health, which have a table.
+	saidElsewhere = regexp.MustCompile(`(?s) Absent (?:if (?:there (?:is|are) none|none is (?:set|planned)|none (?:has|was)|unknown)|until then|otherwise)\.` +
+		`|; absent fields keep their value|; null sets a field to its default| health is one of these:.*`)
+	// ownName matches the description of a name whose rules are in api.md.
+	ownName = regexp.MustCompile(`^Name of the (?:key|role):`)
 )
 
 // describe returns the description of a path for a page. The page may describe the items of
 // a list below a heading such as "### `versions` of `keys/:name`".
-func describe(t *testing.T, p *framework.Path, page string) *pathText {
+func describe(t *testing.T, p *framework.Path, file, page string) *pathText {
 	t.Helper()
-	d := &pathText{title: title(p), name: pathName(p.Pattern), verbs: verbs(p), synopsis: p.HelpSynopsis}
+	d, path := &pathText{title: title(p), page: file}, pathName(p.Pattern)
 	if p.HelpSynopsis == "" || p.HelpDescription == "" {
-		t.Errorf("%s has no help", d.name)
+		t.Errorf("%s has no help", path)
 	}
 	var out strings.Builder
 	fmt.Fprintf(&out, "## %s\n\n", d.title)
-	for paragraph := range strings.SplitSeq(p.HelpDescription, "\n\n") {
+	for paragraph := range strings.SplitSeq(saidElsewhere.ReplaceAllString(p.HelpDescription, ""), "\n\n") {
 		fmt.Fprintf(&out, "%s\n\n", strings.Join(strings.Fields(paragraph), " "))
 	}
-	form := "**%s** (capability `%s`). Response: %s. Node: %s.\n"
 	if len(p.Operations) > 1 {
-		form = "| %s | `%s` | %s | %s | %s |\n"
-		out.WriteString("| operation | capability | what it does | response | node |\n|---|---|---|---|---|\n")
+		out.WriteString("| operation | capability | what it does |\n|---|---|---|\n")
 	}
 	answered, always, answering := fields{}, map[string]map[string]bool{}, map[string]bool{}
 	for _, op := range order {
@@ -100,51 +104,37 @@ func describe(t *testing.T, p *framework.Path, page string) *pathText {
 			continue
 		}
 		o := handler.Properties()
-		method, capability := map[logical.Operation][2]string{
-			logical.CreateOperation: {"POST", "create"}, logical.UpdateOperation: {"POST", "update"}, logical.PatchOperation: {"PATCH", "patch"},
-			logical.ReadOperation: {"GET", "read"}, logical.ListOperation: {"LIST", "list"}, logical.DeleteOperation: {"DELETE", "delete"},
-		}[op][0], string(op)
 		if len(o.Responses) == 0 {
-			t.Errorf("%s %s declares no answer", op, d.name)
+			t.Errorf("%s %s declares no answer", op, path)
 		}
-		var answers []string
-		for _, code := range slices.Sorted(maps.Keys(o.Responses)) {
-			for _, r := range o.Responses[code] {
-				text := fmt.Sprintf("%d", code)
-				if code == http.StatusOK {
-					text += ", " + strings.TrimSuffix(r.Description, ".")
+		for _, r := range o.Responses[http.StatusOK] {
+			maps.Copy(answered, r.Fields)
+			for name, f := range r.Fields {
+				if always[name] == nil {
+					always[name] = map[string]bool{}
 				}
-				answers = append(answers, text)
-				maps.Copy(answered, r.Fields)
-				answering[method] = answering[method] || len(r.Fields) > 0
-				for name, f := range r.Fields {
-					if always[name] == nil {
-						always[name] = map[string]bool{}
-					}
-					always[name][method] = f.Required || op == logical.ListOperation // without names the answer is 404
-				}
+				answering[methods[op]] = true
+				// A list without names is a 404.
+				always[name][methods[op]] = f.Required || op == logical.ListOperation && !saidElsewhere.MatchString(f.Description)
 			}
 		}
-		node := "any"
-		if o.ForwardPerformanceStandby {
-			node = "active"
+		if len(p.Operations) > 1 {
+			fmt.Fprintf(&out, "| %s | `%s` | %s%s |\n", methods[op], op, saidElsewhere.ReplaceAllString(o.Summary, ""), remarks(o))
+		} else {
+			fmt.Fprintf(&out, "**%s** (capability `%s`).%s\n", methods[op], op, remarks(o))
 		}
-		cells := []any{method, capability, o.Summary, strings.Join(answers, "; "), node}
-		if len(p.Operations) == 1 {
-			cells = slices.Delete(cells, 2, 3) // the description says the same
-		}
-		fmt.Fprintf(&out, form, cells...)
 	}
 	d.begin = escape(out.String())
-	d.fields = rows(p.Fields, func(name string, f *framework.FieldSchema) string {
-		fallback := defaultText(f)
-		if strings.Contains(d.name, ":"+name) {
-			fallback = "in the path"
+	for _, name := range slices.Sorted(maps.Keys(p.Fields)) {
+		f := p.Fields[name]
+		kind := typeName(f.Type) + defaultText(f)
+		if strings.Contains(path, ":"+name) {
+			if ownName.MatchString(f.Description) {
+				continue
+			}
+			kind = "in the path"
 		}
-		return fmt.Sprintf("| %s | %s | %s |", typeName(f.Type), fallback, f.Description)
-	})
-	if len(answered) == 0 {
-		return d
+		d.fields = append(d.fields, row{field{fieldsHead, name, kind, escape(f.Description)}, "`" + name + "`"})
 	}
 	same, writeOnly := readsBack(p, answered)
 	if same {
@@ -155,104 +145,119 @@ func describe(t *testing.T, p *framework.Path, page string) *pathText {
 		}
 		d.end = fmt.Sprintf("\nThe response %shas all fields that can be written%s.\n", map[bool]string{true: "also "}[len(answered) > 0], except)
 	}
-	d.answer = rows(answered, func(name string, f *framework.FieldSchema) string {
-		meaning := f.Description
-		if items := fmt.Sprintf("`%s` of `%s`", name, d.name); strings.Contains(page, "\n### "+items+"\n") {
+	var written []string
+	for _, name := range slices.Sorted(maps.Keys(answered)) {
+		f, label := answered[name], nameInAnswer(name, always[name], answering)
+		meaning := saidElsewhere.ReplaceAllString(f.Description, "")
+		if in := p.Fields[name]; in != nil && p.Operations[logical.CreateOperation] != nil && in.Type == f.Type &&
+			(in.Description == f.Description || len(strings.Fields(meaning)) <= brief) {
+			written = append(written, label)
+			continue
+		}
+		if items := fmt.Sprintf("`%s` of `%s`", name, path); strings.Contains(page, "\n### "+items+"\n") {
 			meaning = itemNames.ReplaceAllString(meaning, "") + " [Items](#" + slug(items) + ")."
 		}
-		return fmt.Sprintf("| %s | %s | %s |", answerType(f.Type), presence(always[name], answering), meaning)
-	})
+		d.answer = append(d.answer, row{field{answerHead, name, answerType(f.Type), escape(meaning)}, label})
+	}
+	if len(written) > 0 {
+		d.end += "\nThe response also has these fields of the request: " + strings.Join(written, ", ") + ".\n"
+	}
 	return d
 }
 
-// itemNames matches the sentence that names the fields of an item, and all after it.
-var itemNames = regexp.MustCompile(` Each (?:[a-z]+ )?has .*`)
-
-// text returns the section of a path, without the rows that many paths have in common.
-func (d *pathText) text(common commonFields) string {
-	return d.begin + table(fieldsHead, d.fields, common.fields, "Common fields") + table(answerHead, d.answer, common.answer, "Common fields of responses") + d.end
-}
-
-// commonFields are the rows that at least four paths have.
-type commonFields struct{ fields, answer []row }
-
-func (c commonFields) text() string {
-	return table(fieldsHead, c.fields, nil, "")[1:] + table(answerHead, c.answer, nil, "")
-}
-
-func commonRows(all []*pathText) commonFields {
-	fields, answer := map[row]int{}, map[row]int{}
-	for _, p := range all {
-		for _, r := range p.fields {
-			fields[r]++
-		}
-		for _, r := range p.answer {
-			answer[r]++
+// remarks returns how an operation differs from the usual one, which the active node answers with fields.
+func remarks(o framework.OperationProperties) string {
+	var text string
+	for _, r := range o.Responses[http.StatusOK] {
+		if strings.Contains(r.Description, ",") { // the others only name the answer
+			text += " Returns " + strings.ToLower(r.Description[:1]) + strings.TrimSuffix(r.Description[1:], ".") + "."
 		}
 	}
-	frequent := func(counts map[row]int) []row {
-		maps.DeleteFunc(counts, func(_ row, n int) bool { return n < 4 })
-		return slices.SortedFunc(maps.Keys(counts), func(a, b row) int { return strings.Compare(a.name+a.text, b.name+b.text) })
+	if len(o.Responses[http.StatusNoContent]) > 0 {
+		text += map[bool]string{true: " Status 204.", false: " Otherwise 204."}[len(o.Responses) == 1]
 	}
-	return commonFields{frequent(fields), frequent(answer)}
+	if !o.ForwardPerformanceStandby {
+		text += " Any node responds."
+	}
+	return text
 }
 
-// table returns a table of the rows that are not common, and a line that names the common ones.
-func table(head string, all, common []row, label string) string {
+// sharedFields returns the tables of the fields that at least four paths have, and for each other
+// field the path that describes it.
+func sharedFields(all []*pathText) (string, map[field]*pathText) {
+	uses, homes := map[field]int{}, map[field]*pathText{}
+	for _, d := range all {
+		for _, r := range slices.Concat(d.fields, d.answer) {
+			uses[r.field]++
+			if homes[r.field] == nil || d.title == "verify" { // the path that is read most
+				homes[r.field] = d
+			}
+		}
+	}
+	lines := map[string][]string{}
+	for f, n := range uses {
+		if n >= 4 {
+			delete(homes, f)
+			lines[f.head] = append(lines[f.head], row{f, "`" + f.name + "`"}.line())
+		}
+	}
+	sorted := func(head string) string { return strings.Join(slices.Sorted(slices.Values(lines[head])), "") }
+	return fieldsHead + sorted(fieldsHead) + "\n" + strings.Replace(answerHead, " (bold: always present)", "", 1) + sorted(answerHead), homes
+}
+
+func (r row) line() string { return fmt.Sprintf("| %s | %s | %s |\n", r.label, r.kind, r.meaning) }
+
+// text returns the section of a path.
+func (d *pathText) text(homes map[field]*pathText) string {
+	return d.begin + d.table("Fields", d.fields, homes) + d.table("Response", d.answer, homes) + d.end
+}
+
+// table returns a table of the rows that d describes, and a line with links to the others. The API
+// key, and a brief description on another page, are repeated instead.
+func (d *pathText) table(label string, rows []row, homes map[field]*pathText) string {
 	var own strings.Builder
-	var names []string
-	for _, r := range all {
-		if slices.Contains(common, r) {
-			names = append(names, "`"+r.name+"`")
-			continue
+	linked := map[string][]string{}
+	for _, r := range rows {
+		link := "[common](api.md#common-fields)"
+		if home := homes[r.field]; home != nil {
+			if home == d || r.name == "api_key" || home.page != d.page && len(strings.Fields(r.meaning)) <= brief {
+				own.WriteString(r.line())
+				continue
+			}
+			link = fmt.Sprintf("see [`%s`](%s#%s)", home.title, strings.TrimPrefix(home.page, d.page), slug(home.title))
 		}
-		fmt.Fprintf(&own, "| `%s` %s\n", r.name, r.text)
+		linked[link] = append(linked[link], r.label)
 	}
 	text := own.String()
 	if text != "" {
-		text = "\n" + head + text
+		text, label = "\n"+rows[0].head+text, "Also"
 	}
-	if len(names) > 0 {
-		text += fmt.Sprintf("\n[%s](api.md#common-fields): %s.\n", label, strings.Join(names, ", "))
+	var groups []string
+	for _, link := range slices.Sorted(maps.Keys(linked)) {
+		groups = append(groups, strings.Join(linked[link], ", ")+" ("+link+")")
+	}
+	if len(groups) > 0 {
+		text += "\n" + label + ": " + strings.Join(groups, "; ") + ".\n"
 	}
 	return text
 }
 
 type fields = map[string]*framework.FieldSchema
 
-func rows(all fields, text func(string, *framework.FieldSchema) string) []row {
-	var list []row
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		list = append(list, row{name, escape(text(name, all[name]))})
-	}
-	return list
-}
-
 func escape(text string) string { return strings.ReplaceAll(text, "<", "&lt;") }
 
-// presence returns whether a field is always in the answer: "yes", "no", or the methods with
-// which it is. always has the methods that can return the field, and answering those that
-// return anything.
-func presence(always, answering map[string]bool) string {
-	var with []string
-	everywhere := true
-	for _, method := range slices.Sorted(maps.Keys(answering)) {
-		if !answering[method] {
-			continue
-		}
-		if always[method] {
-			with = append(with, method)
-		} else {
-			everywhere = false
-		}
+// nameInAnswer returns a name in bold if the field is always in the answer, followed by the methods
+// if that holds only for some. always has the methods that can return the field, and answering
+// those that return anything.
+func nameInAnswer(name string, always, answering map[string]bool) string {
+	with := slices.DeleteFunc(slices.Sorted(maps.Keys(answering)), func(method string) bool { return !always[method] })
+	switch len(with) {
+	case 0:
+		return "`" + name + "`"
+	case len(answering):
+		return "**`" + name + "`**"
 	}
-	switch {
-	case everywhere:
-		return "yes"
-	case len(with) == 0:
-		return "no"
-	}
-	return "with " + strings.Join(with, ", ")
+	return "**`" + name + "`** (" + strings.Join(with, ", ") + ")"
 }
 
 // readsBack reports whether an answer has the fields that can be written, with the same
@@ -282,7 +287,7 @@ func typeName(kind framework.FieldType) string {
 	case framework.TypeBool:
 		return "boolean"
 	case framework.TypeInt, framework.TypeInt64:
-		return "whole number"
+		return "integer"
 	case framework.TypeDurationSecond:
 		return "duration"
 	case framework.TypeCommaStringSlice:
@@ -290,7 +295,7 @@ func typeName(kind framework.FieldType) string {
 	case framework.TypeStringSlice:
 		return "list of strings"
 	case framework.TypeCommaIntSlice:
-		return "list of whole numbers"
+		return "list of integers"
 	case framework.TypeKVPairs:
 		return "map of strings"
 	case framework.TypeTime:
@@ -314,31 +319,26 @@ func answerType(kind framework.FieldType) string {
 	return typeName(kind)
 }
 
+// defaultText returns what follows the type of a field: that it is required, or its default.
 func defaultText(f *framework.FieldSchema) string {
 	if f.Required {
-		return "required"
+		return ", required"
 	}
+	text := fmt.Sprint(f.Default)
 	switch v := f.Default.(type) {
 	case nil:
-		if f.Type == framework.TypeBool {
-			return "`false`"
-		}
-		return "–"
-	case string:
-		if v == "" {
-			return "–"
-		}
-		return "`" + v + "`"
+		return ""
 	case int:
 		if f.Type == framework.TypeDurationSecond && v > 0 {
-			return "`" + short(time.Duration(v)*time.Second) + "`"
+			text = short(time.Duration(v) * time.Second)
 		}
-		return fmt.Sprintf("`%d`", v)
 	case []int:
-		return "`" + strings.Trim(strings.ReplaceAll(fmt.Sprint(v), " ", ","), "[]") + "`"
-	default:
-		return fmt.Sprintf("`%v`", v)
+		text = strings.Trim(strings.ReplaceAll(text, " ", ","), "[]")
 	}
+	if text == "" || text == "false" {
+		return ""
+	}
+	return ", default `" + text + "`"
 }
 
 // short writes 24h, not 24h0m0s.

@@ -63,11 +63,11 @@ func TestDocsReferenceIsThatOfTheCode(t *testing.T) {
 	}
 	var all []*pathText
 	var index strings.Builder
-	index.WriteString("| path | operations | what it does |\n|---|---|---|\n")
+	index.WriteString("| path | what it does |\n|---|---|\n")
 	for _, file := range apiPages {
 		page := harness.ReadFile(t, root, file)
 		heading, _, _ := strings.Cut(page, "\n")
-		fmt.Fprintf(&index, "| **[%s](%s)** | | |\n", strings.TrimPrefix(heading, "# API: "), filepath.Base(file))
+		fmt.Fprintf(&index, "| **[%s](%s)** | |\n", strings.TrimPrefix(heading, "# API: "), filepath.Base(file))
 		for _, m := range generated.FindAllStringSubmatch(page, -1) {
 			p := declared[m[1]]
 			if p == nil {
@@ -75,19 +75,19 @@ func TestDocsReferenceIsThatOfTheCode(t *testing.T) {
 				continue
 			}
 			delete(declared, m[1])
-			d := describe(t, p, page)
+			d := describe(t, p, filepath.Base(file), page)
 			all = append(all, d)
-			fmt.Fprintf(&index, "| <a id=\"%s\"></a>[`%s`](%s#%s) | %s | %s |\n", slug(d.title), d.name, filepath.Base(file), slug(d.title), d.verbs, d.synopsis)
+			fmt.Fprintf(&index, "| [`%s`](%s#%s) | %s |\n", pathName(p.Pattern), d.page, slug(d.title), p.HelpSynopsis)
 		}
 	}
 	for name := range declared {
 		t.Errorf("no page describes %s: add the lines \"<!-- generated: %[1]s -->\" and \"<!-- end -->\" to a page of docs/reference/api-*.md, "+
 			"and run: go test ./e2e/docstest -run DocsReference -update", name)
 	}
-	common := commonRows(all)
-	parts := map[string]string{"index": index.String(), "common fields": common.text()}
+	common, homes := sharedFields(all)
+	parts := map[string]string{"index": index.String(), "common fields": common}
 	for _, d := range all {
-		parts[d.title] = d.text(common)
+		parts[d.title] = d.text(homes)
 	}
 	for _, file := range append([]string{referenceDir + "api.md"}, apiPages...) {
 		compare(t, filepath.Join(root, file), parts)
