@@ -123,7 +123,7 @@ func reasonFields() fields {
 
 func pageFields() fields {
 	return fields{
-		fieldAfter: inQuery(textField("Return only names after this one in the sorted list. It does not have to exist.")),
+		fieldAfter: inQuery(textField("Start after this name, which need not exist.")),
 		fieldLimit: inQuery(intField("Maximum number of names in the response. 0 and -1 mean no limit. A limit does not save storage operations.")),
 	}
 }

@@ -30,7 +30,7 @@ func importFields() fields {
 			"import_sha256. They are accepted until the overlap of the first rotation ends, and do not count towards max_accepted_versions.")),
 		fieldImportPreviousEnds: textsField("For each key in import_previous, in the same order: the RFC 3339 time at which it ends even " +
 			"without a rotation, or never."),
-		fieldImportCreated: textField("When the key was created in the other system, as an RFC 3339 time. It becomes the created_time of the key."),
+		fieldImportCreated: textField("When the key was created in the other system, in RFC 3339 format. It becomes the created_time."),
 	}
 }
 

@@ -60,9 +60,9 @@ func (b *Backend) pathConfig() []*framework.Path {
 		Fields:       configFields(),
 		Operations: map[logical.Operation]framework.OperationHandler{
 			logical.ReadOperation: b.local(b.readConfig, "Read the configuration of the mount.", "read", answers("The configuration.", configAnswerFields())),
-			logical.UpdateOperation: b.forwarded(b.writeConfig, "Change the configuration of the mount; absent fields keep their value.",
+			logical.UpdateOperation: b.forwarded(b.writeConfig, "Change the configuration; absent fields keep their value.",
 				"configure", empty("Changed.")),
-			logical.PatchOperation: b.forwarded(b.writeConfig, "Change the configuration of the mount; null sets a field to its default.", "patch", empty("Changed.")),
+			logical.PatchOperation: b.forwarded(b.writeConfig, "Change the configuration; null sets a field to its default.", "patch", empty("Changed.")),
 		},
 		HelpSynopsis: "Configure the mount.",
 		HelpDescription: `Settings of the mount: reports of leaked keys, client networks, and retention of uses

@@ -41,8 +41,7 @@ func (b *Backend) pathHandover() []*framework.Path {
 			logical.UpdateOperation: b.forwarded(b.handOver, "Create a claim code, with which a client can fetch its key.", "create", answers("The code.", made)),
 		},
 		HelpSynopsis: "Create a claim code for a client without access to Vault.",
-		HelpDescription: `Creates a claim code, which you send to the client. The client exchanges it for its API
-key at claim, without a Vault token.
+		HelpDescription: `Creates a code that the client exchanges for its API key at claim, without a Vault token.
 
 The code works once, and returns the version that is active at that time, or a newer one
 that the customer has requested at rotate-self and not used yet. A new code invalidates

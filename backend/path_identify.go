@@ -48,9 +48,8 @@ func (b *Backend) pathIdentify() []*framework.Path {
 				answers("The key.", join(verdictFields(), fieldsOf[response.Identity]()))),
 		},
 		HelpSynopsis: "Identify a key, and find out why it is refused.",
-		HelpDescription: `For operators and support. Says whose key it is, whether "verify" would accept it now,
-and how often and when it was refused. The request does not count as use, and sends no
-event.
+		HelpDescription: `Shows whose key it is, whether "verify" would accept it, and when and how often it was refused.
+The request does not count as use, and sends no event.
 
 This also works for a mistyped or incomplete API key, and for a deleted version, if the
 id in the API key is intact.

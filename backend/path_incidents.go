@@ -50,7 +50,7 @@ func incidentFields() fields {
 			int(seconds(incident.DefaultQuiet))),
 		fieldDryRun:   boolField("Change nothing, and return in would what would happen to up to 1000 keys."),
 		fieldAction:   textField("pause, resume, note (adds a line to the timeline) or close. resume also retries failed keys."),
-		fieldAffected: inQuery(intField("For GET: maximum number of keys in the affected field of the response, up to 1000. By default none.")),
+		fieldAffected: inQuery(intField("For GET: how many affected keys to return, up to 1000. By default none.")),
 		fieldForce: boolField("With action=close and a reason: close the incident before its checklist is complete. The item ended must have " +
 			"passed."),
 	}

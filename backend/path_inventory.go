@@ -41,7 +41,7 @@ func (b *Backend) pathInventory() []*framework.Path {
 		Pattern:      inventoryPattern,
 		DisplayAttrs: display("inventory"),
 		Fields: join(exportFields(), fields{
-			fieldRole: inQuery(textField("Return only keys of this role. By default all.")),
+			fieldRole: inQuery(textField("Return only keys of this role.")),
 			fieldMetadata: inQuery(pairsField("Return only keys whose custom_metadata has all these names, with exactly these values. " +
 				"Each response searches up to 1000 keys. Damaged keys are returned too.")),
 			fieldUse:   inQuery(boolField("Add last_used_time, health and the facts for an audit to each key, which takes longer.")),

@@ -44,7 +44,7 @@ func (b *Backend) pathKeys() []*framework.Path {
 		{
 			Pattern:      keysPattern,
 			DisplayAttrs: display("keys"),
-			Fields:       join(pageFields(), fields{fieldRole: inQuery(textField("Return only keys of this role. By default all."))}),
+			Fields:       join(pageFields(), fields{fieldRole: inQuery(textField("Return only keys of this role."))}),
 			Operations: map[logical.Operation]framework.OperationHandler{
 				logical.ListOperation: b.local(b.listKeys, "List the named keys.", "list", listAnswer("Names of keys.")),
 			},

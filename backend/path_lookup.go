@@ -44,8 +44,8 @@ func (b *Backend) pathLookup() []*framework.Path {
 			fieldKeyIDs:   listField("Ids of the keys to look up."),
 			fieldDigests:  listField("SHA-256 of imported API keys to look up, in hex or base64. At most 1000 together with key_ids and in_memory."),
 			fieldInMemory: listField("Ids and digests to look up without reads of storage, during a flood of unknown keys."),
-			fieldAfter:    textField("To read all keys in pages: the value of next in the previous response. Absent for the first page."),
-			fieldLimit:    byDefault(intField("To read all keys in pages: maximum number of keys in a page, from 1 to 1000."), maxItems),
+			fieldAfter:    textField("The value of next in the previous response. Absent for the first page."),
+			fieldLimit:    byDefault(intField("Maximum number of keys in a page, from 1 to 1000."), maxItems),
 		},
 		Operations: map[logical.Operation]framework.OperationHandler{
 			logical.UpdateOperation: b.forwarded(b.lookup, "Read records of keys, with which verifiers can check them.", "look-up",
@@ -53,14 +53,14 @@ func (b *Backend) pathLookup() []*framework.Path {
 					fieldRecords: always(itemsField("The records of the keys: digests, states, deadlines, scopes, IP addresses and metadata.")),
 					fieldMissing: always(listField("Ids and digests that belong to no key. Those that are neither here nor in records could not be " +
 						"looked up.")),
-					fieldNext:       textField("Pass this as after to get the next page of all keys. Absent on the last page."),
+					fieldNext:       textField("Pass this as after to get the next page. Absent on the last page."),
 					fieldFromMemory: always(boolField("Always true. Absent in responses of version 0.1.0, which ignores in_memory.")),
 					fieldNoImports:  always(boolField("Whether the mount has no imported keys, so that look-ups by digest are unnecessary.")),
 				}))),
 		},
 		HelpSynopsis: "Read records of keys, with which verifiers can check them.",
-		HelpDescription: `Verifiers read the records of keys here, by key_ids or, for imported keys, by digests.
-With after or limit, they read all generated keys in pages, to fill a cache.
+		HelpDescription: `Returns records of keys for verifiers: by key_ids, by digests for imported keys or, with after or limit,
+those of all generated keys in pages.
 
 A record is outdated when "sync" lists its key or role with a higher seq.
 

@@ -20,7 +20,7 @@ func (b *Backend) pathPromote() []*framework.Path {
 	return []*framework.Path{{
 		Pattern:      promotePattern,
 		DisplayAttrs: display("key"),
-		Fields:       join(nameFields(), versionFields("Number of the pending version. Optional."), reasonFields()),
+		Fields:       join(nameFields(), versionFields("Number of the pending version."), reasonFields()),
 		Operations: map[logical.Operation]framework.OperationHandler{
 			logical.UpdateOperation: b.forwarded(b.promoteKey, "Activate the pending version now.", "promote", answers("The version.", changedFields())),
 		},

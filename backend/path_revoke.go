@@ -47,8 +47,7 @@ func (b *Backend) pathRevoke() []*framework.Path {
 		HelpDescription: `Permanently ends one version of a key, or all of them. After the response, Vault refuses
 them.
 
-To end the active version, set rotate=true, which creates a new one in the same step, or
-force=true. If the key has leaked, also set compromised=true.`,
+To end the active version, set rotate=true or force=true. If the key has leaked, also set compromised=true.`,
 	}}
 }
 

@@ -23,7 +23,7 @@ func jobAnswerFields() fields {
 		fieldState:   always(textField("State of the job: running, paused or finished.")),
 		"rotated":    always(intField("Number of keys that were rotated.")),
 		fieldRetired: always(intField("Number of versions that these rotations ended at once.")),
-		"skipped": always(intField("Number of keys that were not rotated because they are leased, disabled, expired, deleted or without an active version, or, " +
+		"skipped": always(intField("Number of keys skipped because they are leased, disabled, expired, deleted or without an active version, or, " +
 			"after a pause, were replaced since the job began.")),
 		"failed":        always(intField("Number of keys that could not be rotated.")),
 		"failures":      always(itemsField("The first 100 keys that could not be rotated, each with key and error.")),
@@ -39,7 +39,7 @@ func (b *Backend) pathRoleRotate() []*framework.Path {
 		Pattern:      roleRotatePattern,
 		DisplayAttrs: display("role-rotation"),
 		Fields: join(roleFields(), overrideFields(), reasonFields(), fields{
-			fieldKeys:   listField("Names of up to 1000 keys of this role. By default all named keys of the role."),
+			fieldKeys:   listField("Names of up to 1000 keys of this role. By default all."),
 			fieldAction: textField("pause, resume or stop the job under way, instead of starting one. Only with reason."),
 		}),
 		Operations: map[logical.Operation]framework.OperationHandler{
@@ -49,14 +49,13 @@ func (b *Backend) pathRoleRotate() []*framework.Path {
 				"read", answers("The job.", jobAnswerFields())),
 		},
 		HelpSynopsis: "Rotate all or some keys of a role.",
-		HelpDescription: `Starts a job that rotates each named key of the role once, or only those in keys. After
-a crash or a failover, the job continues.
+		HelpDescription: `Starts a job that rotates each named key of the role once. It continues after a crash or a failover.
 
 With action=pause or stop, the keys under way are finished, and no other key changes after
 the response. Rotated keys keep their new version and their overlap. A resumed job skips
 keys that were replaced since it began, except with overlap_period=0.
 
-Read this path to see the progress and the errors.`,
+A read returns the progress and the errors.`,
 	}}
 }
 

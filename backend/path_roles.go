@@ -128,8 +128,7 @@ var roleSchema = map[string]roleField{
 		func(r *role.Role) *bool { return &r.ExtendUntilDrained }),
 	"drain_quiet_period": roleDuration("How long a version must be unused before it counts as drained.",
 		func(r *role.Role) *time.Duration { return &r.DrainQuietPeriod }),
-	fieldActivationDelay: roleDuration("How long a new version is pending before it becomes active. Meanwhile it is accepted, but clients still "+
-		"get the previous one.",
+	fieldActivationDelay: roleDuration("How long a new version is pending: it is accepted, but clients still get the previous one.",
 		func(r *role.Role) *time.Duration { return &r.ActivationDelay }),
 	"max_accepted_versions": roleInt("How many versions of a key can be accepted at the same time: 2 to 16, or 1 if overlap_period and "+
 		"activation_delay are 0.",

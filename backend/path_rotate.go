@@ -40,8 +40,7 @@ func (b *Backend) pathRotate() []*framework.Path {
 		HelpDescription: `Creates a new version of a key, and returns it. The previous version is still accepted
 for overlap_period.
 
-With an activation_delay, the new version is pending first: it is accepted, but
-static-creds still returns the previous one.`,
+During an activation_delay, the new version is accepted, but static-creds still returns the previous one.`,
 	}}
 }
 

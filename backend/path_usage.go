@@ -58,7 +58,7 @@ func (b *Backend) pathUsage() []*framework.Path {
 			DisplayAttrs: display("usage"),
 			Fields: fields{
 				"verifier": required(textField("Name of the verifier, as in its requests to sync.")),
-				"boot":     required(textField("A random string that the verifier chooses when it starts, as in its requests to sync.")),
+				"boot":     required(textField("The boot of the verifier, as in its requests to sync.")),
 				"sequence": required(intField("Number of this report since the start of the verifier, from 1.")),
 				"reported_through": textField("RFC 3339 time until which this report and earlier ones have all uses. Without it, no version counts " +
 					"as drained."),
@@ -74,10 +74,9 @@ func (b *Backend) pathUsage() []*framework.Path {
 				})),
 			},
 			HelpSynopsis: "Report uses of keys that a verifier has checked.",
-			HelpDescription: `Verifiers, which check keys in memory, report here how often each key was used.
+			HelpDescription: `Verifiers report here how often each key was used.
 
-Reports are idempotent: verifier, boot and sequence identify a report. They can be late
-and out of order. After a storage error or status 429, send the same report again.
+Reports are idempotent by verifier, boot and sequence, and can be late and out of order. After a storage error or status 429, send the same report again.
 
 Also report refused uses of ended versions, which send the same events as at "verify".
 Do not report API keys that belong to no version, such as those with a wrong secret.
@@ -96,7 +95,7 @@ effect.`,
 			Operations: map[logical.Operation]framework.OperationHandler{
 				logical.ReadOperation: b.forwarded(b.readUsage, "Read the uses of a key by version and source.", "read", answers("The use.", fields{
 					fieldKeyID: always(textField("Id of the key.")),
-					"versions": always(&framework.FieldSchema{Type: framework.TypeMap, Description: "A map by the number of the version. Each " +
+					"versions": always(&framework.FieldSchema{Type: framework.TypeMap, Description: "A map by version. Each " +
 						"value has use_count, refused, last_used_time and sources, a map by source. Each source has count, refused, " +
 						"last_used_time, and the accepted uses in the minutes of the last hour and in hours, by the time at which each begins. Its " +
 						"networks have network, first_used_time and last_used_time, the one that was used last first; networks_complete says " +

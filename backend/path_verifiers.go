@@ -51,9 +51,8 @@ processes use the same name, their ids have a suffix after ~.`,
 				logical.ReadOperation: b.forwarded(b.readVerifier, "Read which changes a verifier has received.", "read",
 					answers("The verifier.", fieldsOf[response.Verifier]())),
 			},
-			HelpSynopsis: "Read which changes a verifier has received.",
-			HelpDescription: `Shows the last request of the verifier, the changes that it has received, its reports of
-uses, and the error of its clock.`,
+			HelpSynopsis:    "Read which changes a verifier has received.",
+			HelpDescription: `Shows the verifier's last request, received changes, usage reports and clock error.`,
 		},
 	}
 }

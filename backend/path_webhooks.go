@@ -43,11 +43,10 @@ func webhookInputFields() fields {
 		fieldSecretPeriod: byDefault(durationField("How long messages are also signed with the previous secret after a change."),
 			int(seconds(defaultSecretOverlap))),
 		fieldEvents:       listField("Types of events to send, such as version.activated or rollover.*. By default all."),
-		fieldRoles:        listField("Send only events about keys of these roles: names, or patterns with *. By default all."),
-		fieldKeys:         listField("Send only events about these keys: names, ids, or patterns with *. By default all."),
-		fieldHookMetadata: pairsField("Send only events about keys with this custom_metadata. Values can be patterns with *. By default all."),
-		fieldDeliver: byDefault(textField("event, or claim. With claim, the event about a new version has a claim code, with which the client can "+
-			"fetch its key."), "event"),
+		fieldRoles:        listField("Send only events about keys of these roles: names, or patterns with *."),
+		fieldKeys:         listField("Send only events about these keys: names, ids, or patterns with *."),
+		fieldHookMetadata: pairsField("Send only events about keys with this custom_metadata. Values can be patterns with *."),
+		fieldDeliver:      byDefault(textField("event, or claim. With claim, the event about a new version has a claim code for it."), "event"),
 		fieldAllowPrivate: boolField("Allow http, and IP addresses of this machine and of private networks."),
 		fieldEnabled:      byDefault(boolField("With false, events are stored for later, up to a limit."), true),
 	}
@@ -110,8 +109,7 @@ func (b *Backend) pathWebhooks() []*framework.Path {
 				logical.DeleteOperation: b.forwarded(b.deleteWebhook, "Delete a webhook and its undelivered events.", "delete", empty("Deleted.")),
 			},
 			HelpSynopsis: "Create, read, change and delete webhooks.",
-			HelpDescription: `A webhook sends events about keys to a URL, in signed messages as described by Standard
-Webhooks 1.0.0.
+			HelpDescription: `A webhook sends events to a URL, signed as in Standard Webhooks 1.0.0.
 
 Events are delivered at least once, in order for each key, with retries for three days.
 If the receiver responds with 410, or fails for a long time, the webhook is disabled.

@@ -77,6 +77,8 @@ var (
 	// saidElsewhere matches what api.md says of all paths, and the values of health, which have a table.
 	saidElsewhere = regexp.MustCompile(`(?s) Absent (?:if (?:there (?:is|are) none|none is (?:set|planned)|none (?:has|was)|unknown)|until then|otherwise)\.` +
 		`|; absent fields keep their value|; null sets a field to its default| health is one of these:.*`)
+	// introduced are the paths whose description does not say what they do, but continues the synopsis.
+	introduced = []string{"LIST keys", "import", "lookup-self", "rotate-leased/:key_id", "usage/:name"}
 	// ownName matches the description of a name whose rules are in api.md.
 	ownName = regexp.MustCompile(`^Name of the (?:key|role):`)
 )
@@ -91,6 +93,9 @@ func describe(t *testing.T, p *framework.Path, file, page string) *pathText {
 	}
 	var out strings.Builder
 	fmt.Fprintf(&out, "## %s\n\n", d.title)
+	if slices.Contains(introduced, d.title) {
+		out.WriteString(p.HelpSynopsis + " ")
+	}
 	for paragraph := range strings.SplitSeq(saidElsewhere.ReplaceAllString(p.HelpDescription, ""), "\n\n") {
 		fmt.Fprintf(&out, "%s\n\n", strings.Join(strings.Fields(paragraph), " "))
 	}

@@ -63,11 +63,11 @@ func TestDocsReferenceIsThatOfTheCode(t *testing.T) {
 	}
 	var all []*pathText
 	var index strings.Builder
-	index.WriteString("| path | what it does |\n|---|---|\n")
+	index.WriteString("| page | paths |\n|---|---|\n")
 	for _, file := range apiPages {
 		page := harness.ReadFile(t, root, file)
 		heading, _, _ := strings.Cut(page, "\n")
-		fmt.Fprintf(&index, "| **[%s](%s)** | |\n", strings.TrimPrefix(heading, "# API: "), filepath.Base(file))
+		var links []string
 		for _, m := range generated.FindAllStringSubmatch(page, -1) {
 			p := declared[m[1]]
 			if p == nil {
@@ -77,8 +77,9 @@ func TestDocsReferenceIsThatOfTheCode(t *testing.T) {
 			delete(declared, m[1])
 			d := describe(t, p, filepath.Base(file), page)
 			all = append(all, d)
-			fmt.Fprintf(&index, "| [`%s`](%s#%s) | %s |\n", pathName(p.Pattern), d.page, slug(d.title), p.HelpSynopsis)
+			links = append(links, fmt.Sprintf("[`%s`](%s#%s)", pathName(p.Pattern), d.page, slug(d.title)))
 		}
+		fmt.Fprintf(&index, "| [%s](%s) | %s |\n", strings.TrimPrefix(heading, "# API: "), filepath.Base(file), strings.Join(links, ", "))
 	}
 	for name := range declared {
 		t.Errorf("no page describes %s: add the lines \"<!-- generated: %[1]s -->\" and \"<!-- end -->\" to a page of docs/reference/api-*.md, "+

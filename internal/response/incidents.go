@@ -36,11 +36,11 @@ type Incident struct {
 	Failures  []Failure `json:"failures" sent:"with id" help:"The first 20 failed keys."`
 	Checklist []Check   `json:"checklist" sent:"with id" help:"Conditions for the completion of the incident."`
 	Timeline  []Line    `json:"timeline" sent:"with id" help:"The first and last 50 events."`
-	Dropped   int       `json:"timeline_dropped,omitempty" help:"Number of events that are missing in the middle of the timeline."`
+	Dropped   int       `json:"timeline_dropped,omitempty" help:"Number of events between those in timeline."`
 
 	AsOf        time.Time `json:"as_of,omitzero" help:"The time of the data in checklist, successors and failed. Absent until they are known."`
 	Opened      time.Time `json:"opened_time" help:"When the incident was opened."`
-	OpenedBy    string    `json:"opened_by,omitempty" help:"Display name of the token with which the incident was opened."`
+	OpenedBy    string    `json:"opened_by,omitempty" help:"Display name of the token that opened the incident."`
 	Started     time.Time `json:"started_time,omitzero" help:"When the work began. Later versions are not affected."`
 	Finished    time.Time `json:"finished_time,omitzero" help:"When the work on all keys was done."`
 	Completed   time.Time `json:"completed_time,omitzero" help:"When the whole checklist had passed."`
@@ -51,7 +51,7 @@ type Incident struct {
 	URL     string `json:"url,omitempty" help:"The URL in the report, which is not verified."`
 	Reports int    `json:"reports,omitempty" help:"How often the leak was reported at report-leak."`
 
-	Affected []AffectedKey `json:"affected,omitempty" help:"With affected in the request: the affected keys."`
+	Affected []AffectedKey `json:"affected,omitempty" help:"The affected keys, if requested."`
 	Would    []Affected    `json:"would" help:"With dry_run: the planned changes."`
 
 	Found      []int `json:"sha256_found,omitempty" help:"With dry_run and sha256: the indexes of the digests that belong to a key, from 0."`

@@ -11,15 +11,15 @@ type Remedy struct {
 	Period   int64  `json:"extend_period,omitempty" unit:"seconds" help:"With help=extend: the overlap_period for extend."`
 	Incident string `json:"incident,omitempty" help:"Id of the incident that names the version, or a newer one, as leaked. Absent if there is none."`
 
-	Attention string `json:"attention,omitempty" help:"now (somebody is cut off, or will be within a day), soon, or known (good to know). Absent if there is nothing to say."`
+	Attention string `json:"attention,omitempty" help:"now (somebody is cut off, or will be within a day), soon, or known (good to know). Absent otherwise."`
 	Cause     string `json:"cause,omitempty" help:"The rule that applies: lapsed, ended, leaked, closed, role_disabled, limits, wrong_secret or doubtful."`
 
-	CodeSent time.Time `json:"unused_code_time,omitzero" help:"When a hand-over code was made that is not used yet, if that was within a day. Another one would make it useless."`
+	CodeSent time.Time `json:"unused_code_time,omitzero" help:"When an unused hand-over code was made, if within a day. Another one would invalidate it."`
 }
 
 // Decision says who has done what refuses a client, when and why. It is empty if nobody has, or if that is not known.
 type Decision struct {
-	By     string    `json:"decided_by,omitempty" help:"Display name of the user whose request caused the refusal. Absent if there was none, or if unknown."`
+	By     string    `json:"decided_by,omitempty" help:"Display name of the user whose request caused the refusal. Absent if unknown."`
 	Time   time.Time `json:"decided_time,omitzero" help:"When that was."`
 	Reason string    `json:"reason,omitempty" help:"The reason in that request."`
 
