@@ -49,8 +49,8 @@ func TestReferenceIsTheHelp(t *testing.T) {
 	commonParts := slices.Sorted(maps.Keys(uses))
 	commonParts = slices.DeleteFunc(commonParts, func(part string) bool { return !global(part) })
 	var b strings.Builder
-	b.WriteString(head + mark + "\n## Global options\n\nThe commands also have these options. An option without a value is off unless it says otherwise.\n\n```text\n" +
-		strings.Join(commonParts, "\n\n") + "\n```\n")
+	b.WriteString(head + mark + "\n## Global options\n\nThe commands also have these options. " +
+		"An option without a value is off unless it says otherwise.\n\n```text\n" + strings.Join(commonParts, "\n\n") + "\n```\n")
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		own := slices.DeleteFunc(strings.Split(strings.Trim(all[name].Help(), "\n"), "\n\n"), global)
 		b.WriteString("\n## " + name + "\n\n```text\n" + saidOnce.ReplaceAllString(strings.Join(own, "\n\n"), "") + "\n```\n")
