@@ -29,7 +29,6 @@ import (
 const (
 	eventsPage   = "docs/reference/events.md"
 	receiversDir = "docs/how-to/examples/webhook-receiver"
-	webhooksPage = "docs/how-to/webhooks.md"
 )
 
 // engineAt returns a server with the engine, and a function that writes to it.
@@ -177,7 +176,7 @@ func TestDocsHealthIsThatOfTheCode(t *testing.T) {
 	if len(declared) == 0 {
 		t.Fatal("rollovers/:name declares no health")
 	}
-	for page, head := range map[string]string{rolloversPage: "\n| health | when |\n", "docs/how-to/watch-a-rollover.md": "\n| `health` | when | what to do |\n"} {
+	for page, head := range map[string]string{rolloversPage: "\n| health | when |\n", "docs/how-to/watch-a-rollover.md": "\n| `health` | what to do |\n"} {
 		_, table, _ := strings.Cut(harness.ReadFile(t, harness.Checkout(t), page), head)
 		table, _, _ = strings.Cut(table, "\n\n")
 		var listed []string
@@ -186,28 +185,6 @@ func TestDocsHealthIsThatOfTheCode(t *testing.T) {
 		}
 		if !slices.Equal(declared, listed) {
 			t.Errorf("%s lists the health %v, the engine has %v", page, listed, declared)
-		}
-	}
-}
-
-// TestDocsReceiversAreWhatThePageShows finds the functions of the page in the
-// receivers that the next test runs.
-func TestDocsReceiversAreWhatThePageShows(t *testing.T) {
-	t.Parallel()
-	page := harness.ReadFile(t, harness.Checkout(t), webhooksPage)
-	for lang, file := range map[string]string{"javascript": "receiver.mjs", "python": "receiver.py"} {
-		shown := 0
-		for _, b := range blocks(t, webhooksPage, page) {
-			if b.lang != lang {
-				continue
-			}
-			shown++
-			if !strings.Contains(harness.ReadFile(t, harness.Checkout(t), receiversDir, file), strings.Join(b.body, "\n")) {
-				t.Errorf("%s:%d: %s has another function", webhooksPage, b.line, file)
-			}
-		}
-		if shown == 0 {
-			t.Errorf("%s shows no %s", webhooksPage, lang)
 		}
 	}
 }

@@ -14,13 +14,8 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
-const (
-	// installPage reloads the plugin, which disturbs pages that run at the same time.
-	installPage = "docs/how-to/install-production.md"
-	// watchPage shows what happens at half of an overlap of 30 seconds. While other
-	// pages run, the machine may be too late for that.
-	watchPage = "docs/how-to/watch-a-rollover.md"
-)
+// installPage reloads the plugin, which disturbs pages that run at the same time.
+const installPage = "docs/how-to/install-production.md"
 
 // serverPages seal Vault, or take it back in time.
 var serverPages = []string{"docs/playbooks/vault-is-down.md", "docs/playbooks/snapshot-restored.md"}
@@ -122,7 +117,7 @@ func TestDocsGuidesInOneGo(t *testing.T) {
 	t.Run("again", func(t *testing.T) {
 		for _, page := range pages {
 			t.Run(pageName(page), func(t *testing.T) {
-				if page != installPage && page != watchPage {
+				if page != installPage {
 					t.Parallel()
 				}
 				follow(t, page, at, at.checkout(t))

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	firstVersion  = "v0.2.0"
-	secondVersion = "v0.3.0"
+	firstVersion  = "v0.3.0-dev"
+	secondVersion = "v0.3.0-dev.2"
 )
 
 // site is a server, and the programs that pages call beside it.

@@ -75,7 +75,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
       containers:
         - name: gateway
-          image: registry.example.com/apikeys:v0.2.0
+          image: registry.example.com/apikeys:v0.3.0-dev
           args: ["gateway", "-config=/etc/apikeys/gateway.hcl"]
           readinessProbe:
             httpGet: { path: /-/ready, port: 9182 }

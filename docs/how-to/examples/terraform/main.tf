@@ -14,7 +14,7 @@ terraform {
 resource "vault_mount" "apikeys" {
   path           = "apikeys"
   type           = "vault-plugin-secrets-apikeys"
-  plugin_version = "v0.2.0"
+  plugin_version = "v0.3.0-dev"
   description    = "API keys of our partners"
 
   lifecycle {
