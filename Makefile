@@ -69,6 +69,8 @@ CHECKS     ?= 2000
 CHAOS_TIME ?= 40m
 INCIDENT_KEYS ?= 20000
 SCALE_KEYS ?= 1000000
+MUTATE     ?= $(addprefix backend/internal/,keyring lifecycle store claim incident evidence usage) sdk/verifier
+MUTANT_FLAGS ?=
 
 .PHONY: help
 help: ## Show this list
@@ -239,6 +241,10 @@ model: ## The tests against the reference model, of crashes and of concurrency, 
 	APIKEYS_MODEL=large go test -count=1 -timeout 2h -run 'TestTheMountBehavesAsItsModel|TestEveryCrash|TestOneKeyIsLinearizable|TestKeyBehavesAsItsTwin' \
 		./backend ./backend/internal/keyring -rapid.checks=$(CHECKS)
 	APIKEYS_MODEL=large go test -count=1 -timeout 2h -v -run 'Population|ALeakHasEnded' ./cmd/apikeys/internal/operator
+
+.PHONY: mutants
+mutants: ## Make small mistakes in the core, or in MUTATE=FOLDER, and print those that no test notices; goes on from dist/mutants; options: MUTANT_FLAGS=-h
+	@tools=$$(scripts/tools.sh gremlins) && go run ./scripts/mutants -gremlins "$$tools/gremlins" $(MUTANT_FLAGS) $(MUTATE)
 
 .PHONY: chaos
 chaos: ## Torture a cluster for CHAOS_TIME (40m) and report into dist/chaos, as root for all faults; then kill leaders while INCIDENT_KEYS (20000) are replaced, restore as many, and cut off one of two regions for five minutes

@@ -3,6 +3,7 @@
 #
 #   scripts/tools.sh             the linters: golangci-lint, govulncheck
 #   scripts/tools.sh workflows   actionlint, for .github/workflows
+#   scripts/tools.sh gremlins    what chooses the mistakes of `make mutants`
 #   scripts/tools.sh release     what `make dist` needs: cyclonedx-gomod
 #
 # Prints the folder of these tools, after building them there if they are not:
