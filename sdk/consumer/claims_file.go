@@ -27,9 +27,9 @@ const (
 // they came from. Older releases read the key and the messages.
 type stored struct {
 	answer
-	Time    int64  `json:"time,omitempty"` // in Unix seconds
-	Address string `json:"address,omitempty"`
-	Former  string `json:"former,omitempty"`
+	Time     int64  `json:"time,omitempty"` // in Unix seconds
+	Address  string `json:"address,omitempty"`
+	Previous string `json:"former,omitempty"`
 	// Messages are the ids of the webhooks' messages whose codes were redeemed last, so that
 	// no program that shares the file uses a code twice.
 	Messages []string `json:"messages,omitempty"`

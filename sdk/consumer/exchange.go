@@ -20,7 +20,7 @@ const refusedExchange = 4 * time.Hour
 // loses nothing, and programs need not agree about who begins.
 type exchange struct {
 	refused string    // the key that a server has refused last
-	tried   string    // the last refused key whose former one was tried
+	tried   string    // the last refused key whose previous one was tried
 	ending  string    // a key that ends by an answer of the API
 	ends    time.Time // when that is
 	current bool      // whether that key has not been replaced yet, and ends for another reason
@@ -99,9 +99,9 @@ func (c *Claims) look(file stored) (held stored, given string) {
 	e.refused = ""
 	switch now := time.Now(); {
 	case held.Address == "" && c.ReplaceEvery == 0, e.waits(held.APIKey, now): // codes bring the next key
-	case refused == held.APIKey && held.Former != "" && e.tried != held.APIKey:
+	case refused == held.APIKey && held.Previous != "" && e.tried != held.APIKey:
 		e.tried = held.APIKey
-		return held, held.Former
+		return held, held.Previous
 	case e.ending == held.APIKey && !e.current, !now.Before(c.due(held)):
 		return held, held.APIKey
 	}
@@ -123,7 +123,7 @@ func (c *Claims) due(held stored) time.Time {
 	return due
 }
 
-// next exchanges given, which is the held key or its former one, and stores the new key. inFile is
+// next exchanges given, which is the held key or its previous one, and stores the new key. inFile is
 // the key in the file.
 func (c *Claims) next(ctx context.Context, inFile string, held stored, given string) (stored, error) {
 	to, err := c.engineAt(held.Address)
@@ -141,11 +141,11 @@ func (c *Claims) next(ctx context.Context, inFile string, held stored, given str
 	}
 	obtain := func() (stored, error) {
 		got, err := ask(ctx, to, "rotate-self", "api_key", given)
-		former := given
+		previous := given
 		if got.APIKey == held.APIKey {
-			former = held.Former
+			previous = held.Previous
 		}
-		return stored{answer: got, Time: time.Now().Unix(), Address: held.Address, Former: former, Messages: held.Messages}, err
+		return stored{answer: got, Time: time.Now().Unix(), Address: held.Address, Previous: previous, Messages: held.Messages}, err
 	}
 	var got stored
 	switch {
@@ -158,7 +158,7 @@ func (c *Claims) next(ctx context.Context, inFile string, held stored, given str
 	switch {
 	case err != nil:
 		c.postpone(held.APIKey, err)
-		if given != held.APIKey { // the refused key stays, as without a former one
+		if given != held.APIKey { // the refused key stays, as without a previous one
 			return held, nil
 		}
 		return held, err
@@ -204,7 +204,7 @@ func (c *Claims) postpone(held string, err error) {
 	defer c.mu.Unlock()
 	c.exchange.failing, c.exchange.failed, c.exchange.pause = held, time.Now(), cmp.Or(c.ReplaceEvery/4, refusedExchange)
 	if !isRefused(err) {
-		c.exchange.pause, c.exchange.tried = retryFirst/2, "" // the former key was not judged either
+		c.exchange.pause, c.exchange.tried = retryFirst/2, "" // the previous key was not judged either
 	}
 }
 

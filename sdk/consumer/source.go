@@ -71,11 +71,11 @@ type Source struct {
 	confirms  chan struct{} // has room for one value, which means that toConfirm was set
 	flights   flights
 
-	mu      sync.Mutex
-	changes []change // for which OnChange was not called yet
-	telling bool     // whether tell runs
-	former  string   // the secret of the key before the current one
-	refusal bool     // whether the log has said that the current key is refused
+	mu       sync.Mutex
+	changes  []change // for which OnChange was not called yet
+	telling  bool     // whether tell runs
+	previous string   // the secret of the key before the current one
+	refusal  bool     // whether the log has said that the current key is refused
 }
 
 // entry is the state of a key while it is the current one.
@@ -221,10 +221,10 @@ func (s *Source) replace(k Key) (was Key, isNew bool) {
 		close(s.first)
 	}
 	s.flights.calm()
-	if isNew = k.version > 0 || k.secret != s.former; isNew {
+	if isNew = k.version > 0 || k.secret != s.previous; isNew {
 		s.refusal = false
 	}
-	s.former = was.secret
+	s.previous = was.secret
 	if s.onChange == nil {
 		return was, isNew
 	}

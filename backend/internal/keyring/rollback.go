@@ -40,7 +40,7 @@ func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
 	if err := k.refuseDisabledOrExpired(c.Now, p, "%s %s: set %s before a rollback"); err != nil {
 		return nil, err
 	}
-	previous, hasFormer := n.Active()
+	previous, hasPrevious := n.Active()
 	target, err := n.rollbackTarget(c.Now, o, previous.Number)
 	if err != nil {
 		return nil, err
@@ -57,14 +57,14 @@ func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
 	}
 	// Where the previous version leaves the window, the target takes its
 	// place, and nothing has to make room.
-	leaves := hasFormer && (o.RevokeNewer || o.Overlap == 0)
+	leaves := hasPrevious && (o.RevokeNewer || o.Overlap == 0)
 	if (n.at(target).State == StateRetired || !n.at(target).counts()) && !leaves {
 		if err := n.makeRoom(c, p, o.Force, "wait, retire it, or set force=true to retire it early", "raise max_accepted_versions"); err != nil {
 			return nil, err
 		}
 	}
 	from := "no active version"
-	if hasFormer {
+	if hasPrevious {
 		from = fmt.Sprintf("version %d", previous.Number)
 	}
 	n.Record(c, EventKeyRolledBack, target, "from "+from)
