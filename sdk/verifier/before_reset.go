@@ -12,7 +12,7 @@ import (
 // accepted until MaxStale after Vault has last confirmed them, unless the feed has named them since.
 //
 // Vault must not conclude from the new place in the feed that the verifier has followed the changes before
-// the reset. So it goes on under a new boot. Incidents wait for the former one until it is signed off,
+// the reset. So it goes on under a new run. Incidents wait for the former one until it is signed off,
 // which happens once the former records are not used any more, or until its MaxStale is over.
 
 // keepBeforeReset lets next go on with the records of f, the state before a reset. The caller holds v.records.
@@ -24,10 +24,10 @@ func (v *Verifier) keepBeforeReset(f, next *feedState) {
 	past.beforeReset = nil
 	if n := len(next.beforeReset); v.followed || n == 0 {
 		v.followed = false
-		if boot := v.usage.leaveBoot(); !v.file.hold(boot) {
-			v.left = append(v.left, boot)
+		if runID := v.usage.leaveRun(); !v.file.hold(runID) {
+			v.left = append(v.left, runID)
 		}
-	} else { // resets in a row: incidents wait only for the boot before them
+	} else { // resets in a row: incidents wait only for the run before them
 		past.good = min(past.good, next.beforeReset[n-1].good)
 	}
 	next.beforeReset = append(next.beforeReset, &past)
@@ -62,10 +62,10 @@ func (v *Verifier) outdateBeforeReset(f *feedState, roles []string) {
 	}
 }
 
-// signOffLeft signs off the boots that the verifier has left because of a reset.
+// signOffLeft signs off the runs that the verifier has left because of a reset.
 func (v *Verifier) signOffLeft(ctx context.Context) {
-	for _, boot := range v.left {
-		v.signOff(ctx, boot)
+	for _, runID := range v.left {
+		v.signOff(ctx, runID)
 	}
 	v.left = nil
 }

@@ -35,7 +35,7 @@ const (
 //
 // A change is in force before it is written, and the verifier tells Vault only of changes that are
 // written: what it confirms, the next process knows. If the disk takes too long, the verifier gets a
-// new boot and goes on without a file. Vault then waits for the former boot until the file is worth
+// new run and goes on without a file. Vault then waits for the former run until the file is worth
 // nothing, or until it is replaced.
 //
 // All methods may be called on nil, which stands for no file.
@@ -67,17 +67,17 @@ type cacheFile struct {
 	// the file has. progress gets a value each time it changes.
 	written  *feedPosition
 	progress chan struct{}
-	// boot is that of the last answer. former is that in a file which is not replaced yet, and reported is
+	// runID is that of the last answer. former is that in a file which is not replaced yet, and reported is
 	// set if it had reported all uses.
-	boot, former string
-	reported     bool
+	runID, former string
+	reported      bool
 }
 
 // change is a change that belongs into the file: an answer of the feed, a record, the id of a key
 // that is gone, or the end.
 type change struct {
 	feed           *feedState
-	boot           string
+	runID          string
 	reset          bool
 	changed, roles []string
 
@@ -114,8 +114,8 @@ func (c *cacheFile) note(n change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if n.feed != nil {
-		if n.boot != "" {
-			c.boot = n.boot
+		if n.runID != "" {
+			c.runID = n.runID
 		}
 		signal(c.wake)
 	}
@@ -180,7 +180,7 @@ func (c *cacheFile) confirmed(f *feedState) feedPosition {
 }
 
 // hold keeps the file as it is until the verifier has looked up what the file knows, and reports whether there
-// is one. former is the boot of the verifier until now, which then counts as that of the file.
+// is one. former is the run of the verifier until now, which then counts as that of the file.
 func (c *cacheFile) hold(former string) bool {
 	if c == nil {
 		return false
@@ -195,10 +195,10 @@ func (c *cacheFile) hold(former string) bool {
 	return true
 }
 
-// leave goes on without the file, under a new boot. The caller holds c.mu.
+// leave goes on without the file, under a new run. The caller holds c.mu.
 func (c *cacheFile) leave() {
 	c.shut()
-	c.former, c.reported = c.v.usage.leaveBoot(), false
+	c.former, c.reported = c.v.usage.leaveRun(), false
 	c.v.log.Warn("the cache file can be neither written nor deleted in time: the verifier goes on without it, and incidents may wait for max_stale")
 }
 
@@ -303,7 +303,7 @@ func (c *cacheFile) works() {
 // write writes what is queued, or the whole file if that is due.
 func (c *cacheFile) write() {
 	c.mu.Lock()
-	open, turn, queue, boot := c.open, c.turn, c.queue, c.boot
+	open, turn, queue, runID := c.open, c.turn, c.queue, c.runID
 	c.queue = nil
 	c.mu.Unlock()
 	if !open {
@@ -312,7 +312,7 @@ func (c *cacheFile) write() {
 		}
 		return
 	}
-	lines, last, durable, err := c.encode(queue, boot)
+	lines, last, durable, err := c.encode(queue, runID)
 	if err == nil {
 		err = c.disk.appendLines(lines, durable)
 	}
@@ -372,7 +372,7 @@ func (c *cacheFile) discard() {
 // c.mu.
 func (c *cacheFile) announceTakeover() {
 	if c.former != "" {
-		c.v.usage.replaceBoot(c.former, c.reported)
+		c.v.usage.replaceRun(c.former, c.reported)
 		c.former, c.reported = "", false
 	}
 }
@@ -388,11 +388,11 @@ func (c *cacheFile) rewrite() {
 		c.v.records.Unlock()
 		return
 	}
-	was, turn, boot := c.open, c.turn, c.boot
+	was, turn, runID := c.open, c.turn, c.runID
 	c.open = true
 	c.mu.Unlock()
 	c.v.records.Unlock()
-	length, err := c.disk.replace(func(w io.Writer) error { return c.snapshot(w, f, boot) })
+	length, err := c.disk.replace(func(w io.Writer) error { return c.snapshot(w, f, runID) })
 	switch {
 	case err == nil:
 		c.length, c.limit = length, 2*length+leastRewrite
@@ -411,7 +411,7 @@ func (c *cacheFile) rewrite() {
 }
 
 // snapshot writes all that the verifier knows at f, and perhaps some of what it learns meanwhile.
-func (c *cacheFile) snapshot(w io.Writer, f *feedState, boot string) error {
+func (c *cacheFile) snapshot(w io.Writer, f *feedState, runID string) error {
 	buffered := bufio.NewWriterSize(w, 1<<16)
 	var text bytes.Buffer
 	write := func(line *cacheLine) error {
@@ -422,7 +422,7 @@ func (c *cacheFile) snapshot(w io.Writer, f *feedState, boot string) error {
 		_, err := buffered.Write(text.Bytes())
 		return err
 	}
-	first := c.feedLine(f, boot)
+	first := c.feedLine(f, runID)
 	first.Reset = true
 	err := errors.Join(write(&cacheLine{Head: &cacheHead{Version: cacheVersion, Vault: c.vault}}), write(&cacheLine{Feed: first}))
 	for e := range c.v.cache.entries() {
@@ -438,7 +438,7 @@ func (c *cacheFile) snapshot(w io.Writer, f *feedState, boot string) error {
 
 // encode returns changes as lines, and the state after the last answer of the feed among them. durable is
 // set if they name a key or a role.
-func (c *cacheFile) encode(queue []change, boot string) (lines []byte, last *feedState, durable bool, err error) {
+func (c *cacheFile) encode(queue []change, runID string) (lines []byte, last *feedState, durable bool, err error) {
 	var text bytes.Buffer
 	for i := range queue {
 		n := &queue[i]
@@ -447,7 +447,7 @@ func (c *cacheFile) encode(queue []change, boot string) (lines []byte, last *fee
 		case n.feed != nil:
 			last = n.feed
 			durable = durable || n.reset || len(n.changed)+len(n.roles) > 0
-			line.Feed = c.feedLine(n.feed, boot)
+			line.Feed = c.feedLine(n.feed, runID)
 			line.Feed.Reset, line.Feed.Changed, line.Feed.Roles = n.reset, n.changed, n.roles
 		case n.reported:
 			line.Reported = true
@@ -465,11 +465,11 @@ func (c *cacheFile) encode(queue []change, boot string) (lines []byte, last *fee
 	return text.Bytes(), last, durable, nil
 }
 
-func (c *cacheFile) feedLine(f *feedState, boot string) *feedLine {
+func (c *cacheFile) feedLine(f *feedState, runID string) *feedLine {
 	c.v.noteSuspension()
 	now := c.v.now()
 	return &feedLine{
-		Boot: boot, feedPosition: feedPosition{f.epoch, f.seq}, Vault: vaultTime(f.read), Sent: time.Duration(now - f.sent),
+		Boot: runID, feedPosition: feedPosition{f.epoch, f.seq}, Vault: vaultTime(f.read), Sent: time.Duration(now - f.sent),
 		Received: time.Duration(now - f.received), Left: time.Duration(f.good - now), MaxStale: c.v.config.MaxStale, Written: c.v.machine(),
 	}
 }

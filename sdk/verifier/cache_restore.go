@@ -43,7 +43,7 @@ func (c *cacheFile) load() {
 	defer c.v.records.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.boot, c.former, c.reported = cmp.Or(c.boot, saved.last.Boot), saved.last.Boot, saved.reported
+	c.runID, c.former, c.reported = cmp.Or(c.runID, saved.last.Boot), saved.last.Boot, saved.reported
 	if resumed && c.v.feed.Load().generation == 0 { // else Vault has answered meanwhile
 		c.open, c.written = true, &saved.last.feedPosition
 		c.announceTakeover()

@@ -120,7 +120,7 @@ func (u *usage) renumber() {
 			u.unsent[i].Sequence = u.unsent[i-1].Sequence + 1
 		}
 	}
-	if last := &u.unsent[len(u.unsent)-1]; last.Boot == u.boot.Load().id {
+	if last := &u.unsent[len(u.unsent)-1]; last.Boot == u.thisRun.Load().id {
 		u.sequence = last.Sequence
 	}
 }

@@ -177,24 +177,24 @@ func (v *Verifier) poll(ctx context.Context) {
 }
 
 func (v *Verifier) syncRequest(f *feedState) SyncRequest {
-	at := v.file.confirmed(f) // this may change the boot
-	boot := v.usage.boot.Load()
+	at := v.file.confirmed(f) // this may change the run
+	run := v.usage.thisRun.Load()
 	return SyncRequest{
-		Verifier: v.config.Name, Boot: boot.id, Replaces: boot.replaces, Epoch: at.Epoch, Seq: at.Seq,
+		Verifier: v.config.Name, Boot: run.id, Replaces: run.replaces, Epoch: at.Epoch, Seq: at.Seq,
 		Skew: time.Duration(v.skew.Load()), MaxStale: v.config.MaxStale,
 		Accepted: v.usage.counted.Load(), Unknown: v.stats.unknown(),
 	}
 }
 
-// signOff tells the engine that the verifier with this boot accepts nothing any more, and that all its uses
+// signOff tells the engine that the verifier with this run accepts nothing any more, and that all its uses
 // are reported, so that nothing waits for it. If the engine does not hear of it, it waits for MaxStale.
-func (v *Verifier) signOff(ctx context.Context, boot string) {
+func (v *Verifier) signOff(ctx context.Context, runID string) {
 	f := v.feed.Load()
 	if f.generation == 0 {
 		return // the engine has never answered
 	}
 	last := v.syncRequest(f)
-	last.Boot, last.Replaces, last.Stopped = boot, "", true
+	last.Boot, last.Replaces, last.Stopped = runID, "", true
 	ctx, cancel := context.WithTimeout(ctx, v.config.RequestTimeout)
 	defer cancel()
 	if _, err := v.engine.Sync(ctx, last); err != nil {
@@ -295,7 +295,7 @@ func (v *Verifier) apply(f *feedState, a *SyncAnswer, sent, received mono) {
 		}
 	}
 	state := *next
-	v.file.note(change{feed: &state, boot: v.usage.boot.Load().id, reset: reset, changed: a.Changed, roles: a.Roles})
+	v.file.note(change{feed: &state, runID: v.usage.thisRun.Load().id, reset: reset, changed: a.Changed, roles: a.Roles})
 	if v.life.Err() != nil {
 		next.good, next.beforeReset = -1, nil // the verifier was closed during the request
 	}

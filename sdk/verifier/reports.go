@@ -45,7 +45,7 @@ func (u *usage) report(ctx context.Context) bool {
 }
 
 // prepare makes reports of everything that is pending. They are complete up to a moment
-// ago. If something was lost, a new boot id tells the engine so.
+// ago. If something was lost, a new run tells the engine so.
 func (u *usage) prepare() {
 	now := u.v.now()
 	u.collect()
@@ -70,7 +70,7 @@ func (u *usage) takePending() (*feedState, map[useKey]use) {
 	u.v.shortcuts.networks.turn.Add(1)
 	if u.losing {
 		u.losing = false
-		u.startSeries()
+		u.startRun()
 	}
 	return u.v.feed.Load(), pending
 }
@@ -118,7 +118,7 @@ func (u *usage) ready(entries []Use, f *feedState, now mono) {
 			u.through = time.Time{} // the clock has gone back a little
 		}
 		u.unsent = append(u.unsent, Report{
-			Verifier: u.v.config.Name, Boot: u.boot.Load().id, Sequence: u.sequence, ReportedThrough: u.through, Entries: part,
+			Verifier: u.v.config.Name, Boot: u.thisRun.Load().id, Sequence: u.sequence, ReportedThrough: u.through, Entries: part,
 		})
 	}
 	// A reset may have set the clock back since f. If that happens from here on,
@@ -204,7 +204,7 @@ func (u *usage) failed(err error) {
 }
 
 // taken removes the first report, which the engine took with these errors. Entries with
-// an error are lost, because they would be refused again. This needs no new boot id: if
+// an error are lost, because they would be refused again. This needs no new run: if
 // such an entry could belong to a version that exists, the engine itself does not treat
 // the report as complete.
 func (u *usage) taken(r *Report, errs []EntryError) {

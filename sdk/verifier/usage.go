@@ -44,9 +44,9 @@ type usage struct {
 	// collecting is held while uses are collected.
 	collecting sync.Mutex
 
-	// boot names the next reports. It is atomic because the feed sends it with each poll,
+	// thisRun names the next reports. It is atomic because the feed sends it with each poll,
 	// and must not wait for mu.
-	boot atomic.Pointer[boot]
+	thisRun atomic.Pointer[run]
 
 	// failing to most belong to the goroutine that reports. failing means that the last
 	// report failed.
@@ -89,77 +89,77 @@ type usage struct {
 
 func newUsage(v *Verifier) *usage {
 	u := &usage{v: v, most: reportEntries, pending: map[useKey]use{}, sources: map[useKey]int{}}
-	u.reboot()
+	u.nextRun()
 	return u
 }
 
-// boot tells the engine which reports belong together. It is new at each start, and after uses
+// run tells the engine which reports belong together. It is new at each start, and after uses
 // were lost: it then replaces the one before. ended is that of a process that has reported all, but could
 // not sign off, because this one can use its cache file.
-type boot struct{ id, replaces, ended string }
+type run struct{ id, replaces, ended string }
 
-func newBootID() string {
+func newRunID() string {
 	var b [12]byte
 	_, _ = rand.Read(b[:]) // it never fails
 	return hex.EncodeToString(b[:])
 }
 
-func (u *usage) reboot() {
-	next := boot{id: newBootID()}
-	if former := u.boot.Load(); former != nil {
+func (u *usage) nextRun() {
+	next := run{id: newRunID()}
+	if former := u.thisRun.Load(); former != nil {
 		next.replaces = former.id
 		if u.v.stats.syncs.Load() == 0 { // the engine does not know that one
 			next.replaces, next.ended = former.replaces, former.ended
 		}
 	}
-	u.boot.Store(&next)
+	u.thisRun.Store(&next)
 }
 
-// leaveBoot begins a new boot that does not replace the one before, and returns that.
-func (u *usage) leaveBoot() (former string) {
+// leaveRun begins a new run that does not replace the one before, and returns that.
+func (u *usage) leaveRun() (former string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	was, next := u.boot.Load(), boot{id: newBootID()}
+	was, next := u.thisRun.Load(), run{id: newRunID()}
 	former = was.replaces // the engine has not heard of was.id, and was.ended stands for the file that is left
 	if u.v.stats.syncs.Load() > 0 {
 		former, next.ended = was.id, was.ended
 	}
-	u.boot.Store(&next)
+	u.thisRun.Store(&next)
 	u.sequence, u.through, u.refused = 0, time.Time{}, 0
 	return former
 }
 
-// replaceBoot tells the engine that this verifier goes on for one that used another boot. If that had
+// replaceRun tells the engine that this verifier goes on for one that used another run. If that had
 // reported all uses, it is signed off instead.
-func (u *usage) replaceBoot(former string, reported bool) {
+func (u *usage) replaceRun(former string, reported bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	next := boot{id: u.boot.Load().id}
+	next := run{id: u.thisRun.Load().id}
 	if reported {
 		next.ended = former
 	} else {
 		next.replaces = former
 	}
-	u.boot.Store(&next)
+	u.thisRun.Store(&next)
 }
 
-// takeEnded returns the boot that has to be signed off, once.
+// takeEnded returns the run that has to be signed off, once.
 func (u *usage) takeEnded() (ended string) {
-	b := u.boot.Load()
+	b := u.thisRun.Load()
 	if b.ended == "" {
 		return ""
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	next := *u.boot.Load()
+	next := *u.thisRun.Load()
 	ended, next.ended = next.ended, ""
-	u.boot.Store(&next)
+	u.thisRun.Store(&next)
 	return ended
 }
 
-// startSeries begins a new series of reports, under a new boot. The caller holds u.mu.
-func (u *usage) startSeries() {
-	u.reboot()
+// startRun begins a new series of reports, under a new run. The caller holds u.mu.
+func (u *usage) startRun() {
+	u.nextRun()
 	u.sequence, u.through, u.refused = 0, time.Time{}, 0
 }
 

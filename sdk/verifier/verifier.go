@@ -55,8 +55,8 @@ type Verifier struct {
 	// have them.
 	wrongMarks token.Marks
 
-	// distrust makes the next poll ask for a reset. followed means that Vault may take this boot for one that
-	// has followed its changes. left has former boots that are not signed off yet. Only the goroutine that
+	// distrust makes the next poll ask for a reset. followed means that Vault may take this run for one that
+	// has followed its changes. left has former runs that are not signed off yet. Only the goroutine that
 	// polls uses them.
 	distrust, followed bool
 	left               []string
@@ -273,7 +273,7 @@ func (v *Verifier) close(ctx context.Context) error {
 		if all && runs {
 			v.signOffLeft(ctx)
 			if !v.file.kept() {
-				v.signOff(ctx, v.usage.boot.Load().id)
+				v.signOff(ctx, v.usage.thisRun.Load().id)
 			}
 		}
 		reported <- all

@@ -95,7 +95,7 @@ type Fence struct {
 	*WriteAccess
 	storage Storage
 	clock   clock.Clock
-	boot    string
+	process string
 	logger  hclog.Logger
 	onOver  func()
 
@@ -124,11 +124,11 @@ type look struct {
 	done chan struct{}
 }
 
-// New returns the fence of a process. boot is the name of the process, which no other one
+// New returns the fence of a process. process is its name, which no other one
 // has. onOver is called once, when the process is superseded. Storage is neither read nor
 // written before the first call of Superseded.
-func New(s Storage, c clock.Clock, boot string, logger hclog.Logger, access *WriteAccess, onOver func()) *Fence {
-	f := &Fence{WriteAccess: access, storage: s, clock: c, boot: boot, logger: logger, onOver: onOver}
+func New(s Storage, c clock.Clock, process string, logger hclog.Logger, access *WriteAccess, onOver func()) *Fence {
+	f := &Fence{WriteAccess: access, storage: s, clock: c, process: process, logger: logger, onOver: onOver}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	long := c.Elapsed() - 24*time.Hour
 	f.last.Store(&look{began: long, answered: long})
@@ -202,8 +202,8 @@ func (f *Fence) judge(ctx context.Context) (over bool, err error) {
 	var top int64
 	there := false
 	for _, name := range names {
-		switch number, boot := parse(name); {
-		case boot != f.boot:
+		switch number, process := parse(name); {
+		case process != f.process:
 			top = max(top, number)
 		case number == f.number:
 			there = true
@@ -225,7 +225,7 @@ func (f *Fence) judge(ctx context.Context) (over bool, err error) {
 	}
 	// This also restores an entry that is gone, because a snapshot from before was
 	// restored, and ends a doubt.
-	mine, refused := nameOf(number, f.boot), f.refused.Load()
+	mine, refused := nameOf(number, f.process), f.refused.Load()
 	if err := f.storage.PutFenceEntry(ctx, mine); err != nil {
 		return false, err
 	}
@@ -254,15 +254,15 @@ func (f *Fence) Tidy(ctx context.Context) {
 	}
 }
 
-func nameOf(number int64, boot string) string { return fmt.Sprintf("%010d-%s", number, boot) }
+func nameOf(number int64, process string) string { return fmt.Sprintf("%010d-%s", number, process) }
 
 // parse returns the parts of a name that nameOf has made. For any other name the number is
 // 0.
-func parse(name string) (number int64, boot string) {
-	digits, boot, _ := strings.Cut(name, "-")
+func parse(name string) (number int64, process string) {
+	digits, process, _ := strings.Cut(name, "-")
 	number, err := strconv.ParseInt(digits, 10, 32)
-	if err != nil || boot == "" {
+	if err != nil || process == "" {
 		return 0, ""
 	}
-	return number, boot
+	return number, process
 }

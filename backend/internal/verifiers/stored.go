@@ -38,8 +38,8 @@ type storedReports struct {
 // releases that do not tell runs apart, except if there is a single run: that one leaves out
 // what is here.
 type storedVerifier struct {
-	// Boots are the runs, the last one last.
-	Boots    []*run    `json:"boots,omitempty"`
+	// Runs are the runs, the last one last.
+	Runs     []*run    `json:"boots,omitempty"`
 	LastSeen time.Time `json:"last_seen"`
 	Through  time.Time `json:"reported_through,omitzero"`
 	Since    time.Time `json:"since,omitzero"`
@@ -73,7 +73,7 @@ func NewReports(data []byte, now time.Time) *Reports {
 	r.extra, r.lost = stored.Extra, stored.Lost
 	for id, v := range stored.Verifiers {
 		switch {
-		case v == nil || slices.Contains(v.Boots, nil):
+		case v == nil || slices.Contains(v.Runs, nil):
 			damaged = true
 		case id == ID{}:
 			r.forgotten = &run{Heard: v.LastSeen, Through: v.Through, MaxStale: v.MaxStale}
@@ -101,21 +101,21 @@ func NewReports(data []byte, now time.Time) *Reports {
 // runs returns the runs of v, the last one last. They have what v says for all of them. The
 // last one also has what v says of the time: earlier releases kept that only for the verifier.
 func (v *storedVerifier) runs() []*run {
-	if len(v.Boots) == 0 {
-		v.Boots = []*run{{}}
+	if len(v.Runs) == 0 {
+		v.Runs = []*run{{}}
 	}
-	for _, b := range v.Boots {
+	for _, b := range v.Runs {
 		b.MaxStale = cmp.Or(b.MaxStale, v.MaxStale)
 		if b.Through.IsZero() && b.Low == b.Highest {
 			b.Through = b.Latest
 		}
 	}
-	last := v.Boots[len(v.Boots)-1]
+	last := v.Runs[len(v.Runs)-1]
 	last.Heard = cmp.Or(last.Heard, v.LastSeen)
 	if last.Through.IsZero() {
 		last.Through = v.Through
 	}
-	return v.Boots
+	return v.Runs
 }
 
 // restore sets what is not stored of a start. If no bit of Seen is there, every report up to
@@ -221,7 +221,7 @@ func (r *Reports) stored(brief bool) map[ID]*storedVerifier {
 		case r.closing:
 			kept.HeardUntil = b.heardUntil()
 		}
-		all[at.ID].Boots = append(all[at.ID].Boots, &kept)
+		all[at.ID].Runs = append(all[at.ID].Runs, &kept)
 	}
 	for _, v := range all {
 		v.sum()
@@ -234,18 +234,18 @@ func (r *Reports) stored(brief bool) map[ID]*storedVerifier {
 
 // sum sorts the runs of v, and sets what v says for all of them.
 func (v *storedVerifier) sum() {
-	slices.SortFunc(v.Boots, func(a, b *run) int { return cmp.Or(a.Heard.Compare(b.Heard), strings.Compare(a.ID, b.ID)) })
-	v.Through = v.Boots[0].Through
-	for _, b := range v.Boots {
+	slices.SortFunc(v.Runs, func(a, b *run) int { return cmp.Or(a.Heard.Compare(b.Heard), strings.Compare(a.ID, b.ID)) })
+	v.Through = v.Runs[0].Through
+	for _, b := range v.Runs {
 		v.LastSeen, v.MaxStale = b.Heard, max(v.MaxStale, b.MaxStale)
 		if b.Through.Before(v.Through) {
 			v.Through = b.Through
 		}
 	}
-	if len(v.Boots) == 1 {
-		v.Boots[0].Heard, v.Boots[0].Through = time.Time{}, time.Time{}
+	if len(v.Runs) == 1 {
+		v.Runs[0].Heard, v.Runs[0].Through = time.Time{}, time.Time{}
 	}
-	for _, b := range v.Boots {
+	for _, b := range v.Runs {
 		if b.MaxStale == v.MaxStale {
 			b.MaxStale = 0
 		}
