@@ -109,7 +109,7 @@ func (b *Backend) sync(ctx context.Context, c *call) (*logical.Response, error) 
 }
 
 // noteVerifier records what a verifier says about itself when it asks sync.
-func (c *call) noteVerifier(ctx context.Context, at verifiers.Run, synced feed.Position, now time.Time) {
+func (c *call) noteVerifier(ctx context.Context, at verifiers.Run, position feed.Position, now time.Time) {
 	if c.flag(fieldStopped) {
 		c.reports.SignOff(at)
 		c.verifiers.Forget(at)
@@ -120,7 +120,7 @@ func (c *call) noteVerifier(ctx context.Context, at verifiers.Run, synced feed.P
 	}
 	at, fresh := c.reports.Heard(at, c.duration(fieldMaxStale), now)
 	c.verifiers.Note(verifiers.Poll{
-		Run: at, Synced: synced, Skew: time.Duration(c.number64(fieldSkew)) * time.Millisecond,
+		Run: at, Position: position, Skew: time.Duration(c.number64(fieldSkew)) * time.Millisecond,
 		Accepted: c.number64(fieldAccepted), Unknown: c.number64(fieldUnknown),
 	})
 	if fresh {

@@ -87,12 +87,12 @@ func (b *Backend) readVerifier(_ context.Context, c *call) (*logical.Response, e
 	}
 	now := c.store.Feed().Position()
 	behind := int64(-1)
-	if heard && poll.Synced.Epoch == now.Epoch && poll.Synced.Seq <= now.Seq {
-		behind = int64(now.Seq - poll.Synced.Seq) //nolint:gosec // both are numbers of changes, which fit
+	if heard && poll.Position.Epoch == now.Epoch && poll.Position.Seq <= now.Seq {
+		behind = int64(now.Seq - poll.Position.Seq) //nolint:gosec // both are numbers of changes, which fit
 	}
 	return responseOf(response.Verifier{
 		ID: id, Name: v.Name, Caller: verifiers.DisplayCaller(v.Caller), Boot: v.Boot, Live: poll.Live, Seen: v.LastSeen, Heard: heard,
-		Epoch: poll.Synced.Epoch, Seq: poll.Synced.Seq, Behind: behind, Skew: poll.Skew.Seconds(), Until: v.AcceptsUntil(), Reported: v.ReportedThrough,
+		Epoch: poll.Position.Epoch, Seq: poll.Position.Seq, Behind: behind, Skew: poll.Skew.Seconds(), Until: v.AcceptsUntil(), Reported: v.ReportedThrough,
 		Accepted: &poll.Accepted, Unknown: &poll.Unknown, LastUnknown: poll.LastUnknown, Sources: c.verifiers.Sources(v.Run),
 	}), nil
 }

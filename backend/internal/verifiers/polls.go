@@ -23,8 +23,8 @@ const (
 // Poll is the last question of one run of a verifier.
 type Poll struct {
 	Run
-	// Synced is the place in the feed up to which it has all changes.
-	Synced feed.Position
+	// Position is the place in the feed up to which it has all changes.
+	Position feed.Position
 	// Skew is by how much its wall clock is ahead of that of Vault, according to the
 	// verifier.
 	Skew time.Duration
@@ -141,7 +141,7 @@ func (ps *Polls) Behind(p feed.Position) (behind []Run, live int) {
 			continue
 		}
 		live++
-		if v.Synced.Epoch != p.Epoch || v.Synced.Seq < p.Seq {
+		if v.Position.Epoch != p.Epoch || v.Position.Seq < p.Seq {
 			behind = append(behind, at)
 		}
 	}

@@ -19,15 +19,15 @@ func TestEachStartOfAVerifierHasItsOwnPolls(t *testing.T) {
 	c := clock.NewManual(start)
 	ps := verifiers.NewPolls(c)
 	first, second, other := from("b|eu", "1"), from("b|eu", "2"), from("a|eu", "1")
-	ps.Note(verifiers.Poll{Run: first, Synced: feed.Position{Epoch: "e", Seq: 7}})
+	ps.Note(verifiers.Poll{Run: first, Position: feed.Position{Epoch: "e", Seq: 7}})
 	ps.Note(verifiers.Poll{Run: other})
 	c.Advance(time.Second)
-	ps.Note(verifiers.Poll{Run: second, Synced: feed.Position{Epoch: "e", Seq: 9}, Skew: time.Second})
+	ps.Note(verifiers.Poll{Run: second, Position: feed.Position{Epoch: "e", Seq: 9}, Skew: time.Second})
 	all := ps.All()
-	if len(all) != 3 || all[first].Synced.Seq != 7 || !all[first].LastSeen.Equal(start) || !all[other].LastSeen.Equal(start) {
+	if len(all) != 3 || all[first].Position.Seq != 7 || !all[first].LastSeen.Equal(start) || !all[other].LastSeen.Equal(start) {
 		t.Fatalf("%+v", all)
 	}
-	if v := all[second]; v.Synced.Seq != 9 || v.Skew != time.Second || !v.LastSeen.Equal(start.Add(time.Second)) || !v.Live {
+	if v := all[second]; v.Position.Seq != 9 || v.Skew != time.Second || !v.LastSeen.Equal(start.Add(time.Second)) || !v.Live {
 		t.Errorf("%+v", v)
 	}
 	ps.Forget(first)
@@ -59,7 +59,7 @@ func TestAVerifierIsLiveForAMinute(t *testing.T) {
 	c := clock.NewManual(start)
 	ps := verifiers.NewPolls(c)
 	edge := from("a|eu", "1")
-	ps.Note(verifiers.Poll{Run: edge, Synced: feed.Position{Epoch: "e", Seq: 5}})
+	ps.Note(verifiers.Poll{Run: edge, Position: feed.Position{Epoch: "e", Seq: 5}})
 	at := func(epoch string, seq uint64) feed.Position { return feed.Position{Epoch: epoch, Seq: seq} }
 	for _, tc := range []struct {
 		p      feed.Position
