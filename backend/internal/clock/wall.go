@@ -11,9 +11,9 @@ const (
 	// maxJump is the difference between the wall clock and the time that has passed from which
 	// on the wall clock is not trusted.
 	maxJump = time.Hour
-	// settling is how long it then has to run evenly before it is trusted again: two ticks, which may
+	// distrustTime is how long it then has to run evenly before it is trusted again: two ticks, which may
 	// come a little early.
-	settling = 110 * time.Second
+	distrustTime = 110 * time.Second
 	// maxAhead is how far the wall clock may be ahead before Bound corrects it.
 	maxAhead = time.Minute
 	// steadyTime is how long the wall clock has to run evenly before Steady believes it. One that
@@ -56,7 +56,7 @@ func (w *Wall) Check() (trusted, jumped bool) {
 	defer w.mu.Unlock()
 	now := reading{w.clock.Now(), w.clock.Elapsed()}
 	if jumped = jumpBetween(w.last, now); jumped {
-		w.even, w.distrustedUntil = now.elapsed, now.elapsed+settling
+		w.even, w.distrustedUntil = now.elapsed, now.elapsed+distrustTime
 	}
 	w.last = now
 	if trusted = now.elapsed >= w.distrustedUntil; trusted {

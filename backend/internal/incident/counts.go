@@ -66,12 +66,12 @@ func progressOf(k *keyring.Key, uid string) (s progress) {
 	needs := max(m.Needs, m.Version)
 	_, active := k.Active()
 	_, pending := k.Pending()
-	unmade := m.NoSuccessor != "" && k.Latest() < needs
-	if needs == 0 || !k.Deleted.IsZero() || !unmade && (k.ExpiredAt(k.Recorded) || !active && !pending) {
+	noSuccessor := m.NoSuccessor != "" && k.Latest() < needs
+	if needs == 0 || !k.Deleted.IsZero() || !noSuccessor && (k.ExpiredAt(k.Recorded) || !active && !pending) {
 		return s // no client waits for a key
 	}
 	s.Clients = 1
-	if unmade {
+	if noSuccessor {
 		s.MissingSuccessors = 1
 		return s
 	}
@@ -237,16 +237,16 @@ func (all *liveIncidents) listsFew(uid string) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	t := all.of(uid)
-	untold, unmade := 0, 0
+	untold, noSuccessor := 0, 0
 	for _, h := range t.holders {
 		if !h.Told {
 			untold++
 		}
 		if h.NoSuccessor != "" {
-			unmade++
+			noSuccessor++
 		}
 	}
-	return len(t.holders) < min(maxNamed, t.Clients-t.Adopted) || untold < min(maxNamed, t.Clients-t.Told) || unmade < min(maxFailures, t.MissingSuccessors)
+	return len(t.holders) < min(maxNamed, t.Clients-t.Adopted) || untold < min(maxNamed, t.Clients-t.Told) || noSuccessor < min(maxFailures, t.MissingSuccessors)
 }
 
 // place returns the part of the role's members, or of the targets, that has the key.

@@ -98,7 +98,7 @@ func (k *Key) ExtendForSlowWrite(prev *Key, now time.Time) bool {
 		return false
 	}
 	moved := false
-	owes := len(k.Unqueued) > 0
+	hadUnqueued := len(k.Unqueued) > 0
 	for i := range k.Versions {
 		v := &k.Versions[i]
 		before, _ := prev.Version(v.Number)
@@ -128,7 +128,7 @@ func (k *Key) ExtendForSlowWrite(prev *Key, now time.Time) bool {
 		return false
 	}
 	k.Recorded = now
-	if !owes { // no webhook is waiting for events
+	if !hadUnqueued { // no webhook is waiting for events
 		k.forgetUnqueued()
 	}
 	return true

@@ -258,14 +258,14 @@ func (m *merge) adopt(w Version) {
 // endRevived ends the versions that clients have only because of the restore: holders have got them in exchange for one that had
 // leaked or was revoked, or the schedule has made them for a key that had been left without an active version.
 func (m *merge) endRevived() {
-	k, dormant := m.k, m.export.EndedByForce
+	k, endedByForce := m.k, m.export.EndedByForce
 	for i := range k.Versions {
 		v := &k.Versions[i]
 		made := v.CreatedTime.After(m.saved)
 		if made && v.CreatedBy != ActorPeriodic && len(v.ExchangedFor) == 0 {
-			dormant = false // somebody has rotated it on purpose
+			endedByForce = false // somebody has rotated it on purpose
 		}
-		leaked, revoked := false, made && dormant
+		leaked, revoked := false, made && endedByForce
 		for _, number := range v.ExchangedFor {
 			previous, _ := k.Version(number)
 			if was := m.twin(&previous); !slices.Contains(m.twin(v).ExchangedFor, was.Number) {

@@ -48,9 +48,9 @@ func (kp *Keeper) storeTombstone(ctx context.Context, k *keyring.Key, cause keyr
 // tombstone if that has no compromised versions. Before that it passes on the events that the
 // key has not queued yet. After an error it has to be called again.
 func (kp *Keeper) finishDelete(ctx context.Context, tomb *keyring.Key) error {
-	settled, err := kp.copyEvents(ctx, tomb)
+	copied, err := kp.copyEvents(ctx, tomb)
 	if err != nil {
 		return err
 	}
-	return kp.Store.FinishDelete(ctx, settled)
+	return kp.Store.FinishDelete(ctx, copied)
 }
