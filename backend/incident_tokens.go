@@ -52,7 +52,7 @@ type damagedToken struct {
 // addDamaged adds the tokens whose key could not be read to the targets, with a warning for each.
 func (f *foundTargets) addDamaged(c *call) {
 	for _, one := range f.damaged {
-		c.warn(fmt.Sprintf(unreadKey, one.field, one.at))
+		c.warn(fmt.Sprintf(damagedKey, one.field, one.at))
 		f.names = append(f.names, one.keyID)
 		f.targets = append(f.targets, incident.Target{KeyID: one.keyID, Versions: []int{}, Digests: []token.Digest{one.digest}})
 	}

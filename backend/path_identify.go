@@ -140,8 +140,8 @@ type identified struct {
 func (c *call) queryToIdentify() (record.Query, error) {
 	var p presented
 	p.read(c.list(fieldScopes), c.text(fieldSourceIP), "")
-	if len(p.unread) > 0 {
-		return p.query, badInput("%s", faultsOf(p.unread))
+	if len(p.invalid) > 0 {
+		return p.query, badInput("%s", faultsOf(p.invalid))
 	}
 	return p.query, nil
 }

@@ -215,7 +215,7 @@ func (c *call) targetsNamed(ctx context.Context, i *incident.Incident, names []s
 	for at, name := range names {
 		k, err := c.store.KeyByName(ctx, name)
 		if id, damaged := store.DamagedKey(err); damaged {
-			c.warn(fmt.Sprintf(unreadKey, fieldKeys, at))
+			c.warn(fmt.Sprintf(damagedKey, fieldKeys, at))
 			targets = append(targets, incident.Target{KeyID: id})
 			continue
 		}
@@ -251,9 +251,9 @@ func (c *call) warnOfReplaced(k *keyring.Key, active keyring.Version) {
 	}
 }
 
-// unreadKey warns of a key that an incident is about and whose entry is damaged. The work on it
+// damagedKey warns of a key that an incident is about and whose entry is damaged. The work on it
 // fails, and can be resumed once somebody has mended the entry.
-const unreadKey = "%s, index %d: the stored entry of this key cannot be read, so that its versions could not be ended; see failures"
+const damagedKey = "%s, index %d: the stored entry of this key cannot be read, so that its versions could not be ended; see failures"
 
 // namesText lists the first names: "acme, b and 18 more".
 func namesText(names []string) string { return phrase.Few(names, maxNamed, len(names)) }

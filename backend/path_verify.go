@@ -86,27 +86,27 @@ func (b *Backend) handleVerify(ctx context.Context, req *logical.Request) (*logi
 var sideFields = []string{fieldScopes, fieldSourceIP, fieldSource}
 
 // decodeVerify is decodeFields for a request, or an item, of verify. A side field of the wrong
-// type is no error, and is listed in unread.
+// type is no error, and is listed in invalid.
 func decodeVerify(schema map[string]*framework.FieldSchema, raw map[string]any) (*input, error) {
 	in, err := decodeFields(schema, raw, true)
 	if err == nil {
 		return in, nil
 	}
 	rest := maps.Clone(raw)
-	var unread []unreadField
+	var invalid []invalidField
 	for _, field := range sideFields {
 		if rest[field] == nil {
 			continue
 		}
 		if _, fault := decodeValue(schema[field].Type, rest[field]); fault != nil {
-			unread = append(unread, unreadField{field, badInput("%s must be %s", field, fault)})
+			invalid = append(invalid, invalidField{field, badInput("%s must be %s", field, fault)})
 			delete(rest, field)
 		}
 	}
 	if in, err = decodeFields(schema, rest, true); err != nil {
 		return nil, err
 	}
-	in.unread = unread
+	in.invalid = invalid
 	return in, nil
 }
 
@@ -161,8 +161,8 @@ func (b *Backend) verdicts(ctx context.Context, c *call, in *input) (*logical.Re
 	if err != nil {
 		return nil, err
 	}
-	if len(answer.unread) > 0 {
-		c.warn(unreadWarning + faultsOf(answer.unread))
+	if len(answer.invalid) > 0 {
+		c.warn(invalidWarning + faultsOf(answer.invalid))
 	}
 	return &logical.Response{Data: answer.data()}, nil
 }
@@ -175,20 +175,20 @@ type presented struct {
 	// query has the fields on which the verdict depends, but for the digest of apiKey.
 	query  record.Query
 	source string
-	// unread are the fields beside api_key that cannot be read.
-	unread []unreadField
+	// invalid are the fields beside api_key that cannot be read.
+	invalid []invalidField
 }
 
-// unreadField is a field beside api_key that cannot be read. If the verdict does not depend on
+// invalidField is a field beside api_key that cannot be read. If the verdict does not depend on
 // it, the request is answered all the same, with a warning.
-type unreadField struct {
+type invalidField struct {
 	field string
 	fault error
 }
 
 // presentedIn returns the fields that decodeVerify has decoded.
 func presentedIn(in *input) presented {
-	p := presented{unread: in.unread}
+	p := presented{invalid: in.invalid}
 	var given bool
 	p.apiKey, given = in.values[fieldAPIKey].(string)
 	p.absent = !given
@@ -200,7 +200,7 @@ func presentedIn(in *input) presented {
 }
 
 // read sets the fields beside api_key. It leaves out those that cannot be read, and adds them to
-// p.unread. Quotes round the source are removed.
+// p.invalid. Quotes round the source are removed.
 func (p *presented) read(scopes []string, sourceIP, source string) {
 	if err := role.CheckRequired(fieldScopes, scopes); err != nil {
 		p.note(fieldScopes, badInput("%s", err))
@@ -223,7 +223,7 @@ func (p *presented) read(scopes []string, sourceIP, source string) {
 }
 
 func (p *presented) note(field string, fault error) {
-	p.unread = append(p.unread, unreadField{field, fault})
+	p.invalid = append(p.invalid, invalidField{field, fault})
 }
 
 // verifyOne judges one request, and counts the use. If storage may not know yet that the
@@ -233,7 +233,7 @@ func (p *presented) note(field string, fault error) {
 func (b *Backend) verifyOne(ctx context.Context, c *call, p presented) (*verdictAnswer, error) {
 	if p.absent {
 		p.note(fieldAPIKey, errors.New("api_key is required: the key that the request presented"))
-		return nil, badInput("%s", faultsOf(p.unread))
+		return nil, badInput("%s", faultsOf(p.invalid))
 	}
 	k, digest, code, err := b.findPasted(ctx, c, p.apiKey)
 	if err != nil {
@@ -241,7 +241,7 @@ func (b *Backend) verifyOne(ctx context.Context, c *call, p presented) (*verdict
 	}
 	if k == nil {
 		b.count("verifications", "", string(code), 1)
-		return refused(code, p.unread), nil
+		return refused(code, p.invalid), nil
 	}
 	limits, err := c.limitsOf(ctx, k)
 	if err != nil {
@@ -252,7 +252,7 @@ func (b *Backend) verifyOne(ctx context.Context, c *call, p presented) (*verdict
 	verdict := k.Verify(now, limits, p.query)
 	if verdict.Version == 0 {
 		b.count("verifications", "", string(record.CodeNotFound), 1)
-		return refused(record.CodeNotFound, p.unread), nil
+		return refused(record.CodeNotFound, p.invalid), nil
 	}
 	if fault := p.undecided(verdict.Code); fault != nil {
 		return &verdictAnswer{Name: k.Name}, fault
@@ -260,7 +260,7 @@ func (b *Backend) verifyOne(ctx context.Context, c *call, p presented) (*verdict
 	c.countVerdict(k, verdict, p.query, usage.SourceName(c.caller(), p.source), now)
 	b.count("verifications", k.Role, string(verdict.Code), 1)
 	answer := answerOf(k, verdict, now)
-	answer.unread = p.unread
+	answer.invalid = p.invalid
 	return answer, nil
 }
 
@@ -288,11 +288,11 @@ func (c *call) networkOf(addr netip.Addr) record.Network {
 	return record.NetworkOf(addr)
 }
 
-// undecided returns the fault of an unread field on which the verdict depends, else nil. It
+// undecided returns the fault of an invalid field on which the verdict depends, else nil. It
 // depends on scopes if the key would be accepted, and on the address if the key is refused
 // because that is not known.
 func (p *presented) undecided(code record.Code) error {
-	for _, u := range p.unread {
+	for _, u := range p.invalid {
 		if u.field == fieldScopes && code == record.CodeValid || u.field == fieldSourceIP && code == record.CodeForbiddenSource {
 			return u.fault
 		}
@@ -300,13 +300,13 @@ func (p *presented) undecided(code record.Code) error {
 	return nil
 }
 
-// unreadWarning begins the warning about side fields that were ignored.
-const unreadWarning = "ignored, because the verdict does not depend on it: "
+// invalidWarning begins the warning about side fields that were ignored.
+const invalidWarning = "ignored, because the verdict does not depend on it: "
 
 // faultsOf returns a text with the fault of each field.
-func faultsOf(unread []unreadField) string {
-	all := make([]string, 0, len(unread))
-	for _, u := range unread {
+func faultsOf(invalid []invalidField) string {
+	all := make([]string, 0, len(invalid))
+	for _, u := range invalid {
 		all = append(all, u.fault.Error())
 	}
 	return strings.Join(all, "; ")

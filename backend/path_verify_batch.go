@@ -14,29 +14,29 @@ import (
 // verifyBatch answers the items of a batch, in their order.
 func (b *Backend) verifyBatch(ctx context.Context, c *call, in *input) (*logical.Response, error) {
 	for _, field := range sortedNames(verifyItemFields) {
-		if c.has(field) || slices.ContainsFunc(in.unread, func(u unreadField) bool { return u.field == field }) {
+		if c.has(field) || slices.ContainsFunc(in.invalid, func(u invalidField) bool { return u.field == field }) {
 			return nil, badInput("batch_input and %s exclude each other: put %s into the items", field, field)
 		}
 	}
 	items := c.items(fieldBatchInput)
 	results := make([]any, 0, len(items))
 	var ignored []string
-	unread := 0
+	invalid := 0
 	for i, item := range items {
 		result, unknown, err := b.verifyItem(ctx, c, i, item)
 		if err != nil {
 			return nil, err
 		}
-		if answer, ok := result.(*verdictAnswer); ok && len(answer.unread) > 0 {
-			if unread++; unread <= maxNamed {
-				c.warn(fmt.Sprintf("batch_input, index %d: %s%s", i, unreadWarning, faultsOf(answer.unread)))
+		if answer, ok := result.(*verdictAnswer); ok && len(answer.invalid) > 0 {
+			if invalid++; invalid <= maxNamed {
+				c.warn(fmt.Sprintf("batch_input, index %d: %s%s", i, invalidWarning, faultsOf(answer.invalid)))
 			}
 		}
 		results = append(results, result)
 		ignored = append(ignored, unknown...)
 	}
-	if unread > maxNamed {
-		c.warn(fmt.Sprintf("batch_input: %d more items have fields that were ignored because they cannot be read", unread-maxNamed))
+	if invalid > maxNamed {
+		c.warn(fmt.Sprintf("batch_input: %d more items have fields that were ignored because they cannot be read", invalid-maxNamed))
 	}
 	if len(ignored) > 0 {
 		c.warn(ignoredWarning(ignored))

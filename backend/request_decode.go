@@ -40,8 +40,8 @@ type input struct {
 	ignored []string
 	// whole are the maps for which keptWhole is true.
 	whole []string
-	// unread are fields that decodeVerify could not read.
-	unread []unreadField
+	// invalid are fields that decodeVerify could not read.
+	invalid []invalidField
 }
 
 // decodeFields checks raw against a schema. An unknown field is an error, or is listed in

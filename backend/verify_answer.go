@@ -46,8 +46,8 @@ type verdictAnswer struct {
 	AcceptedUntil time.Time         `json:"accepted_until,omitzero"`
 	ExpireTime    time.Time         `json:"expire_time,omitzero"`
 
-	// unread are the fields that were ignored because they cannot be read.
-	unread []unreadField
+	// invalid are the fields that were ignored because they cannot be read.
+	invalid []invalidField
 }
 
 func answerOf(k *keyring.Key, verdict record.Verdict, now time.Time) *verdictAnswer {
@@ -84,6 +84,6 @@ func (a *verdictAnswer) data() map[string]any {
 }
 
 // refused returns the answer about a key that is not known.
-func refused(code record.Code, unread []unreadField) *verdictAnswer {
-	return &verdictAnswer{Code: string(code), unread: unread}
+func refused(code record.Code, invalid []invalidField) *verdictAnswer {
+	return &verdictAnswer{Code: string(code), invalid: invalid}
 }
