@@ -52,14 +52,14 @@ type Register struct {
 	// workers has a worker for each incident whose work was started, by its id.
 	workers map[string]*worker.Worker
 	stopped bool
-	// swept is when closed incidents were last looked through, by the clock's Elapsed.
-	swept time.Duration
+	// removedOld is when closed incidents were last looked through, by the clock's Elapsed.
+	removedOld time.Duration
 }
 
 // NewRegister returns a Register for the incidents in records, which are those of the mount of
 // o.Keeper. It touches no storage.
 func NewRegister(records *Records, o Options) *Register {
-	return &Register{Records: records, Options: o, workers: map[string]*worker.Worker{}, swept: o.Keeper.Clock.Elapsed() - removeOldEvery}
+	return &Register{Records: records, Options: o, workers: map[string]*worker.Worker{}, removedOld: o.Keeper.Clock.Elapsed() - removeOldEvery}
 }
 
 // Open stores a new incident with its targets, of which there are none for a whole role. The

@@ -31,7 +31,7 @@ func (r *Register) Tick(ctx context.Context) error {
 	for _, id := range ids {
 		goesOn := false
 		err := r.with(ctx, id, func(rec *record) error {
-			if err := r.tend(ctx, rec); err != nil {
+			if err := r.tickIncident(ctx, rec); err != nil {
 				return err
 			}
 			goesOn = rec.now.State() == Working || !r.live.complete(rec.now.UID) || r.live.listsFew(rec.now.UID)
@@ -83,9 +83,9 @@ func (r *Register) Sweep(ctx context.Context) error {
 	return err
 }
 
-// tend stores how the keys of an incident stand and what of its checklist has passed, if that is
+// tickIncident stores how the keys of an incident stand and what of its checklist has passed, if that is
 // new, and sends its unqueued events. The caller holds the lock of rec.
-func (r *Register) tend(ctx context.Context, rec *record) error {
+func (r *Register) tickIncident(ctx context.Context, rec *record) error {
 	now := r.store.Now()
 	r.live.endTriedBy(rec.now.UID, now)
 	next := r.current(rec.now).clone()
@@ -135,7 +135,7 @@ func (i *Incident) notePassed(now time.Time, checks []Check) {
 func (r *Register) removeOld(ctx context.Context) error {
 	now, elapsed := r.store.Now(), r.Keeper.Clock.Elapsed()
 	r.mu.Lock()
-	due := elapsed-r.swept >= removeOldEvery
+	due := elapsed-r.removedOld >= removeOldEvery
 	r.mu.Unlock()
 	if !due || !r.store.Wall.Steady() {
 		return nil
@@ -173,7 +173,7 @@ func (r *Register) removeOld(ctx context.Context) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.swept = elapsed
+	r.removedOld = elapsed
 	return nil
 }
 
