@@ -61,7 +61,7 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 		key.Successor = m.Version
 	}
 	if marked {
-		key.Holder = incident.HolderOf(k, i.UID)
+		key.Holder = incident.ClientState(k, i.UID)
 		key.CodeSent = (&refusals.Subject{Key: k, Now: now}).OfAccepted().Sent
 	}
 	var concerned []int

@@ -163,7 +163,7 @@ func (c *call) resumeIncident(ctx context.Context, id string, cause keyring.Caus
 }
 
 // noteIncident adds a line to the timeline. If the request names keys, it records that the caller has
-// told their holders of the new key.
+// told their clients of the new key.
 func (c *call) noteIncident(ctx context.Context, i *incident.Incident, cause keyring.Cause) (*incident.Incident, error) {
 	if cause.Reason == "" && !c.has(fieldKeys) {
 		return nil, badInput("reason is required with action=note: the text, or keys: whose holders you have told of their new key")

@@ -128,14 +128,14 @@ func (i *Incident) judge(item Item, now time.Time, verifiers []Verifier) (passed
 			by := i.toldBy()
 			one, many = "was told of its new key"+by, "have their new key, or were told of it"+by
 		}
-		passed, evidence = i.clients(i.Counts.Told, one, many, func(h Holder) bool { return !h.Told })
+		passed, evidence = i.clients(i.Counts.Told, one, many, func(h Client) bool { return !h.Told })
 		if n := i.Counts.Secondary; n > 0 {
 			evidence += fmt.Sprintf("; the overlap of the secondary imported keys of %s has begun, and ends at %s: their clients need the new key, too",
 				phrase.Plural(n, "key"), clock.Stamp(i.SecondaryEnds))
 		}
 		return passed, evidence
 	case ItemAdopted:
-		return i.clients(i.Counts.Adopted, "uses its new key", "use their new key", func(Holder) bool { return true })
+		return i.clients(i.Counts.Adopted, "uses its new key", "use their new key", func(Client) bool { return true })
 	case ItemQuiet:
 		return i.quiet(now)
 	}
@@ -224,9 +224,9 @@ func (i *Incident) edgeHasPassed() bool {
 }
 
 // clients judges whether all clients have got, or use, a key that is safe after the leak. n is how
-// many do. one and many say that in words, for one holder and for several. waits reports whether a
-// holder is still missing.
-func (i *Incident) clients(n int, one, many string, waits func(Holder) bool) (bool, string) {
+// many do. one and many say that in words, for one client and for several. waits reports whether a
+// client is still missing.
+func (i *Incident) clients(n int, one, many string, waits func(Client) bool) (bool, string) {
 	all := i.Counts.Clients
 	switch {
 	case i.Finished.IsZero():
@@ -247,7 +247,7 @@ func (i *Incident) clients(n int, one, many string, waits func(Holder) bool) (bo
 	}
 	evidence := fmt.Sprintf("%d of %s %s", n, phrase.Plural(all, "holder"), many)
 	var waiting []string
-	for _, h := range i.Holders {
+	for _, h := range i.Waiting {
 		if waits(h) {
 			waiting = append(waiting, h.Name)
 		}
@@ -264,7 +264,7 @@ func (i *Incident) clients(n int, one, many string, waits func(Holder) bool) (bo
 // toldBy returns who has told the clients that have not fetched their new key, and when.
 func (i *Incident) toldBy() string {
 	var told []string
-	for _, h := range i.Holders {
+	for _, h := range i.Waiting {
 		switch {
 		case !h.ToldOnly:
 		case h.ToldTime.IsZero():

@@ -16,7 +16,7 @@ var t0 = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
 func done() *Incident {
 	return &Incident{
 		ID: "i", UID: "i.1", Mode: Replace, QuietPeriod: time.Hour, Opened: t0, Started: t0, Finished: t0, AsOf: t0,
-		Work: Work{Done: 2, Versions: 3, Ends: t0}, Counts: Counts{Clients: 2, Told: 1}, Holders: []Holder{{Name: "acme"}, {Name: "b", Told: true}},
+		Work: Work{Done: 2, Versions: 3, Ends: t0}, Counts: Counts{Clients: 2, Told: 1}, Waiting: []Client{{Name: "acme"}, {Name: "b", Told: true}},
 	}
 }
 
@@ -52,9 +52,9 @@ func TestChecklist(t *testing.T) {
 		"but forgets":                {endsAfterAnHour(time.Hour), 69 * time.Minute, []Verifier{unnamed}, ItemEdge, Passed, "the only verifier accepts no old key"},
 		"one has its new key":        {nil, 0, nil, ItemTold, Open, "1 of 2 holders has its new key; waiting for acme"},
 		"all have":                   {func(i *Incident) { i.Counts.Told = 2 }, 0, nil, ItemTold, Passed, "all 2 holders have their new key"},
-		"the only one does not":      {func(i *Incident) { i.Counts.Clients, i.Counts.Told, i.Holders = 1, 0, i.Holders[:1] }, 0, nil, ItemTold, Open, "0 of 1 holder has its new key; waiting for acme"},
+		"the only one does not":      {func(i *Incident) { i.Counts.Clients, i.Counts.Told, i.Waiting = 1, 0, i.Waiting[:1] }, 0, nil, ItemTold, Open, "0 of 1 holder has its new key; waiting for acme"},
 		"the only one has":           {func(i *Incident) { i.Counts.Clients = 1 }, 0, nil, ItemTold, Passed, "the holder has its new key"},
-		"nobody knows who told one":  {func(i *Incident) { i.Counts.ToldOnly, i.Holders[1].ToldOnly = 1, true }, 0, nil, ItemTold, Open, "1 of 2 holders was told of its new key (b at an unknown time); waiting for acme"},
+		"nobody knows who told one":  {func(i *Incident) { i.Counts.ToldOnly, i.Waiting[1].ToldOnly = 1, true }, 0, nil, ItemTold, Open, "1 of 2 holders was told of its new key (b at an unknown time); waiting for acme"},
 		"none is in use":             {nil, 0, nil, ItemAdopted, Open, "0 of 2 holders use their new key; waiting for acme, b"},
 		"no successors":              {func(i *Incident) { i.Counts.Clients = 0 }, 0, nil, ItemAdopted, Passed, "no client waits for a key"},
 		"no successors wanted":       {func(i *Incident) { i.Mode, i.Counts.Clients = End, 0 }, 0, nil, ItemAdopted, Passed, "no successor was made"},
@@ -102,9 +102,9 @@ func TestItemsTellWhenTheyPassed(t *testing.T) {
 func TestEvidenceNamesAFew(t *testing.T) {
 	t.Parallel()
 	i := done()
-	i.Counts.Clients, i.Holders = 20_000, nil
-	for n := range maxHolders {
-		i.Holders = append(i.Holders, Holder{Name: fmt.Sprint("key-", n)})
+	i.Counts.Clients, i.Waiting = 20_000, nil
+	for n := range maxWaiting {
+		i.Waiting = append(i.Waiting, Client{Name: fmt.Sprint("key-", n)})
 	}
 	_, evidence := i.judge(ItemAdopted, t0, nil)
 	if strings.Count(evidence, "key-") != maxNamed || !strings.HasSuffix(evidence, "and 19979 more") && !strings.HasSuffix(evidence, "and 19980 more") {
@@ -121,9 +121,9 @@ func TestAnEntryStaysSmall(t *testing.T) {
 		i := done()
 		i.ID, i.UID, i.Role, i.Actor = long, long+".0123456789abcdef", long, strings.Repeat(typed, maxOpener/2)
 		i.Reason, i.Reference, i.CloseNote, i.Source, i.URL = strings.Repeat(typed, 128), strings.Repeat(typed, 128), strings.Repeat(typed, 128), strings.Repeat(typed, 128), strings.Repeat("&", 512)
-		i.Holders = nil
-		for range maxHolders {
-			i.Holders = append(i.Holders, Holder{KeyID: long, Name: long, Told: true, NoSuccessor: long})
+		i.Waiting = nil
+		for range maxWaiting {
+			i.Waiting = append(i.Waiting, Client{KeyID: long, Name: long, Told: true, NoSuccessor: long})
 		}
 		for range 2 * maxFailures {
 			i.Work.fail(Failure{Key: long, Error: strings.Repeat(typed, 4096), NoSuccessor: true})

@@ -85,7 +85,7 @@ func (r *Register) countKey(ctx context.Context, uid, keyID string) error {
 		if damaged {
 			return nil
 		}
-		before = after // holders may have had no room for it
+		before = after // waiting may have had no room for it
 	}
 	if damaged { // for all that is known, its client waits
 		after.Clients = 1

@@ -102,9 +102,9 @@ func progressOf(k *keyring.Key, uid string) (s progress) {
 	return s
 }
 
-// HolderOf returns how the client of a key stands that the incident with this UID has changed: none if
+// ClientState returns how the client of a key stands that the incident with this UID has changed: none if
 // it needs no new key, waiting, told by a person, fetched or adopted.
-func HolderOf(k *keyring.Key, uid string) string {
+func ClientState(k *keyring.Key, uid string) string {
 	switch s := progressOf(k, uid); {
 	case s.Clients == 0:
 		return "none"
@@ -147,9 +147,9 @@ type liveIncident struct {
 	// ends counts the keys with accepted affected versions by when the last of these ends, in
 	// nanoseconds since 1970. standing.until is the latest.
 	ends map[int64]int
-	// holders are clients who do not use their key yet. If there are too many, those come first whose key is
+	// waiting are clients who do not use their key yet. If there are too many, those come first whose key is
 	// still to be made, and then those who were not told.
-	holders []Holder
+	waiting []Client
 	// changed is when the end of an affected version was last moved, and position is where the feed
 	// of changes was after that, or zero if this process has seen no such change.
 	changed  time.Time
@@ -158,7 +158,7 @@ type liveIncident struct {
 	reports  int
 
 	// complete is set once all keys are in the sum. Until then, those up to cursor are. After that, cursor
-	// is the last key that was read for holders.
+	// is the last key that was read for waiting.
 	complete bool
 	cursor
 	role string
@@ -231,14 +231,14 @@ func (all *liveIncidents) drop(uid string) {
 	delete(all.byUID, uid)
 }
 
-// listsFew reports whether holders names too few of those who wait for the same, and lacks some who had no
+// listsFew reports whether waiting names too few of those who wait for the same, and lacks some who had no
 // room in it.
 func (all *liveIncidents) listsFew(uid string) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	t := all.of(uid)
 	untold, noSuccessor := 0, 0
-	for _, h := range t.holders {
+	for _, h := range t.waiting {
 		if !h.Told {
 			untold++
 		}
@@ -246,7 +246,7 @@ func (all *liveIncidents) listsFew(uid string) bool {
 			noSuccessor++
 		}
 	}
-	return len(t.holders) < min(maxNamed, t.Clients-t.Adopted) || untold < min(maxNamed, t.Clients-t.Told) || noSuccessor < min(maxFailures, t.MissingSuccessors)
+	return len(t.waiting) < min(maxNamed, t.Clients-t.Adopted) || untold < min(maxNamed, t.Clients-t.Told) || noSuccessor < min(maxFailures, t.MissingSuccessors)
 }
 
 // place returns the part of the role's members, or of the targets, that has the key.
@@ -268,14 +268,14 @@ func (t *liveIncident) count(keyID string, k *keyring.Key, uid string, before, a
 	delete(t.uncertain, keyID)
 	t.replace(&before, &after)
 	t.moveEnd(&before, &after)
-	at := slices.IndexFunc(t.holders, func(h Holder) bool { return h.KeyID == keyID })
+	at := slices.IndexFunc(t.waiting, func(h Client) bool { return h.KeyID == keyID })
 	if after.Clients == after.Adopted {
 		if at >= 0 {
-			t.holders = slices.Delete(t.holders, at, at+1)
+			t.waiting = slices.Delete(t.waiting, at, at+1)
 		}
 		return
 	}
-	h := Holder{KeyID: keyID, Name: keyID, Told: after.Told > 0}
+	h := Client{KeyID: keyID, Name: keyID, Told: after.Told > 0}
 	if k != nil {
 		h.Name = k.NameOrID()
 		m, _ := k.FindJob(uid)
@@ -286,15 +286,15 @@ func (t *liveIncident) count(keyID string, k *keyring.Key, uid string, before, a
 			h.ToldOnly, h.ToldBy, h.ToldTime = true, shorten(m.ToldBy, maxActor), m.ToldTime
 		}
 	}
-	if at < 0 && len(t.holders) < maxHolders {
-		t.holders = append(t.holders, h)
+	if at < 0 && len(t.waiting) < maxWaiting {
+		t.waiting = append(t.waiting, h)
 		return
 	}
 	if at < 0 {
-		at = slices.IndexFunc(t.holders, func(o Holder) bool { return o.Told && !h.Told || o.NoSuccessor == "" && h.NoSuccessor != "" })
+		at = slices.IndexFunc(t.waiting, func(o Client) bool { return o.Told && !h.Told || o.NoSuccessor == "" && h.NoSuccessor != "" })
 	}
 	if at >= 0 {
-		t.holders[at] = h
+		t.waiting[at] = h
 	}
 }
 
@@ -358,11 +358,11 @@ func (r *Records) current(i *Incident) *Incident {
 	if !t.complete {
 		return &now
 	}
-	now.AsOf, now.ToldTime, now.AdoptedTime, now.Holders = r.store.Now(), t.told, t.adopted, slices.Clone(t.holders)
+	now.AsOf, now.ToldTime, now.AdoptedTime, now.Waiting = r.store.Now(), t.told, t.adopted, slices.Clone(t.waiting)
 	now.Counts, now.Work.Ends, now.Work.Changed, now.SecondaryEnds = t.Counts, t.end(), t.changed, t.secondary
 	now.CountsMade, now.MissingSuccessorsKnown = false, false
 	now.Work.Failures = slices.DeleteFunc(slices.Clone(i.Work.Failures), func(f Failure) bool { return f.NoSuccessor })
-	for _, h := range t.holders {
+	for _, h := range t.waiting {
 		if h.NoSuccessor != "" {
 			now.Work.fail(Failure{Key: h.Name, Error: h.NoSuccessor, NoSuccessor: true})
 		}

@@ -59,10 +59,10 @@ const (
 	// maxEntry bounds the entry of an incident, in bytes.
 	maxEntry = 64 << 10
 	// maxFailures is how many keys an incident describes that could not be changed, and
-	// maxHolders how many clients it names whose new key is not in use yet. It counts all of
+	// maxWaiting how many clients it names whose new key is not in use yet. It counts all of
 	// them.
 	maxFailures = 20
-	maxHolders  = 100
+	maxWaiting  = 100
 	// maxFault bounds the text of one failure, and maxOpener the name of the person who opened
 	// the incident, in bytes.
 	maxFault  = 200
@@ -118,7 +118,7 @@ type Incident struct {
 	Work Work `json:"work"`
 
 	Counts Counts `json:"counts,omitzero"`
-	// AsOf is the time at which the counts and the holders were right. It is zero if they are out of
+	// AsOf is the time at which the counts and the waiting clients were right. It is zero if they are out of
 	// date, or from commit 433cc90.
 	AsOf time.Time `json:"as_of,omitzero"`
 	// ToldTime is when the last client got its key, and AdoptedTime when the last one first used it.
@@ -131,8 +131,8 @@ type Incident struct {
 	// downgrade, and take the incident for completed.
 	CountsMade             bool `json:"counts_made,omitempty"`
 	MissingSuccessorsKnown bool `json:"unmade_known,omitempty"`
-	// Holders are clients who do not use their new key yet, maxHolders at most.
-	Holders []Holder `json:"holders,omitempty"`
+	// Waiting are clients who do not use their new key yet, maxWaiting at most.
+	Waiting []Client `json:"holders,omitempty"`
 	Tried   Tried    `json:"tried,omitzero"`
 
 	// Passed has the items of the checklist that have passed, and since when. Waived are those
@@ -194,9 +194,9 @@ type Failure struct {
 	NoSuccessor bool   `json:"unmade,omitempty"`
 }
 
-// Holder is a client whose new key is not in use yet. NoSuccessor is why somebody has to make it. ToldOnly is set
+// Client is a client whose new key is not in use yet. NoSuccessor is why somebody has to make it. ToldOnly is set
 // if the client has not fetched it, but was told of it by ToldBy at ToldTime, as far as that is known.
-type Holder struct {
+type Client struct {
 	KeyID       string `json:"key_id,omitempty"`
 	Name        string `json:"name"`
 	Told        bool   `json:"told,omitempty"`
@@ -254,7 +254,7 @@ func (i *Incident) UnmarshalJSON(data []byte) error {
 
 // encode returns the stored form of the incident. If that is too large, because much of what
 // people have written has to be escaped, it drops lines of the timeline, and then descriptions
-// of holders and failures.
+// of waiting clients and failures.
 func (i *Incident) encode() (json.RawMessage, error) {
 	i.Work.OldClients, i.Work.OldMissingSuccessors, i.Work.OldFailed = i.Counts.Clients, i.Counts.MissingSuccessors, i.Failed()
 	for {
@@ -264,8 +264,8 @@ func (i *Incident) encode() (json.RawMessage, error) {
 			return data, err
 		case len(i.Timeline.Lines) > fewLines:
 			i.Timeline.drop(len(data) - maxEntry)
-		case len(i.Holders) > maxNamed:
-			i.Holders = i.Holders[:len(i.Holders)-1]
+		case len(i.Waiting) > maxNamed:
+			i.Waiting = i.Waiting[:len(i.Waiting)-1]
 		case len(i.Work.Failures) > 0:
 			i.Work.Failures = i.Work.Failures[:len(i.Work.Failures)-1]
 		default:
@@ -311,7 +311,7 @@ func (i *Incident) Percent() int {
 func (i *Incident) clone() *Incident {
 	c := *i
 	c.Work.Failures = slices.Clone(i.Work.Failures)
-	c.Holders = slices.Clone(i.Holders)
+	c.Waiting = slices.Clone(i.Waiting)
 	c.Waived = slices.Clone(i.Waived)
 	c.Unqueued = slices.Clone(i.Unqueued)
 	c.Timeline = i.Timeline.clone()

@@ -152,7 +152,7 @@ func (r *Register) Close(ctx context.Context, id string, change func(*Incident, 
 		if err := change(next, checks); err != nil {
 			return err
 		}
-		next.Closed, next.Holders, after = now, nil, next
+		next.Closed, next.Waiting, after = now, nil, next
 		// The unqueued events are sent first: no tick looks at a closed incident.
 		if err := r.sendUnqueued(ctx, next); err != nil {
 			return err

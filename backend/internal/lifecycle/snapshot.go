@@ -168,16 +168,16 @@ func (kp *Keeper) recreate(ctx context.Context, o CatchUp) (done CaughtUp, err e
 func (kp *Keeper) makeRoom(ctx context.Context, o CatchUp, imported, leaked []token.Digest, done *CaughtUp) (taken bool, err error) {
 	e := o.Export
 	if e.Name != "" && e.Deleted.IsZero() {
-		holder, err := kp.Store.KeyByName(ctx, e.Name)
+		other, err := kp.Store.KeyByName(ctx, e.Name)
 		switch {
 		case err != nil:
 			return false, err
-		case holder == nil || holder.ID == e.ID:
-		case holder.CreatedTime.After(e.CreatedTime):
+		case other == nil || other.ID == e.ID:
+		case other.CreatedTime.After(e.CreatedTime):
 			done.Problem = "another key of this name was created since the restore"
 		default:
 			if done.Taken = append(done.Taken, "the former key of this name is deleted"); !o.DryRun {
-				if err := kp.Delete(ctx, holder.ID, o.Cause); err != nil {
+				if err := kp.Delete(ctx, other.ID, o.Cause); err != nil {
 					return false, err
 				}
 			}
@@ -185,19 +185,19 @@ func (kp *Keeper) makeRoom(ctx context.Context, o CatchUp, imported, leaked []to
 	}
 	known := 0
 	for _, d := range imported {
-		holder, err := kp.Store.KeyByImport(ctx, d, func() error { return nil })
+		other, err := kp.Store.KeyByImport(ctx, d, func() error { return nil })
 		if err != nil {
 			return false, err
 		}
-		if holder == nil || o.DryRun && holder.Deleted.IsZero() && holder.CreatedTime.Before(e.CreatedTime) {
+		if other == nil || o.DryRun && other.Deleted.IsZero() && other.CreatedTime.Before(e.CreatedTime) {
 			continue
 		}
 		if !slices.ContainsFunc(leaked, d.Equal) {
-			done.Problem = "its API key was imported for another key: " + holder.Label()
+			done.Problem = "its API key was imported for another key: " + other.Label()
 			continue
 		}
 		known++
-		_, _, _, err = kp.Update(ctx, holder.ID, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
+		_, _, _, err = kp.Update(ctx, other.ID, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
 			if !slices.ContainsFunc(k.Versions, func(v keyring.Version) bool { return v.Digest.Equal(d) && !v.HasLeaked() }) {
 				return k, nil
 			}
