@@ -40,11 +40,11 @@ func (c *call) importInput() (string, *token.Digest, error) {
 	case c.has(fieldImportKey) && c.has(fieldImportSHA256):
 		return "", nil, badInput("import_key and import_sha256 exclude each other: give one of them")
 	case c.has(fieldImportKey):
-		plaintext := token.Unwrap(c.text(fieldImportKey))
-		if token.ImportableForm(plaintext) != nil {
+		apiKey := token.Unwrap(c.text(fieldImportKey))
+		if token.ImportableForm(apiKey) != nil {
 			return "", nil, badInput("import_key must be 16 to 512 printable characters without spaces or line breaks")
 		}
-		return plaintext, nil, nil
+		return apiKey, nil, nil
 	case c.has(fieldImportSHA256):
 		d, err := token.ParseDigest(c.text(fieldImportSHA256))
 		if err != nil {
@@ -58,11 +58,11 @@ func (c *call) importInput() (string, *token.Digest, error) {
 // importedDigest returns the digest of the token that the request imports, nil if it imports
 // none.
 func (c *call) importedDigest() (*token.Digest, error) {
-	plaintext, digest, err := c.importInput()
-	if err != nil || plaintext == "" {
+	apiKey, digest, err := c.importInput()
+	if err != nil || apiKey == "" {
 		return digest, err
 	}
-	return new(token.Sum(plaintext)), nil
+	return new(token.Sum(apiKey)), nil
 }
 
 // secondaryInput returns the tokens that are to be imported beside the active one.

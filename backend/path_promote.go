@@ -39,7 +39,7 @@ func (b *Backend) promoteKey(ctx context.Context, c *call) (*logical.Response, e
 		return nil, err
 	}
 	return b.applyTransition(ctx, c, func(k *keyring.Key, r *role.Role, cause keyring.Cause) (*keyring.Key, error) {
-		kept := lifecycle.KeepPlaintext(k, r)
+		kept := lifecycle.KeepToken(k, r)
 		next, err := kept.Promote(cause, r.Policy(), c.number(fieldVersion))
 		if err == nil {
 			err = suspects.refuse(k, next, c.number(fieldVersion), cause.Now, "promoted")

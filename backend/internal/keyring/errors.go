@@ -16,7 +16,7 @@ var (
 	ErrWindowFull     = errors.New("too many accepted versions")
 	ErrPendingExists  = errors.New("a version is pending")
 	ErrNotRestorable  = errors.New("outside the rollback window")
-	ErrPlaintextGone  = errors.New("the plaintext is no longer stored")
+	ErrTokenGone      = errors.New("the plaintext is no longer stored")
 	ErrNotDrained     = errors.New("not drained")
 	ErrEndsActive     = errors.New("this would end the active version")
 	ErrOverlapTooLong = errors.New("the overlap is too long")

@@ -31,7 +31,7 @@ type RollbackOptions struct {
 //
 // It is refused for a version that has ended for good (ErrFinal), that is past
 // its rollback window (ErrNotRestorable), or that nobody could read any more
-// (ErrPlaintextGone, unless forced).
+// (ErrTokenGone, unless forced).
 func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
 	n, c, _ := k.beginTransition(c)
 	if k.Leased() {
@@ -104,7 +104,7 @@ func (k *Key) rollbackTarget(now time.Time, o RollbackOptions, active int) (int,
 		return 0, refuse(ErrNotRestorable, "version %d of %s is retired and outside its rollback window", number, k.Label())
 	}
 	if len(v.Sealed) == 0 && !o.Force {
-		return 0, refuse(ErrPlaintextGone, "the plaintext of version %d of %s is not stored, so static-creds could not return it: "+
+		return 0, refuse(ErrTokenGone, "the plaintext of version %d of %s is not stored, so static-creds could not return it: "+
 			"set force=true to make it active all the same", number, k.Label())
 	}
 	return number, nil

@@ -114,7 +114,7 @@ func TestRollbackOfAVersionWithoutPlaintextNeedsForce(t *testing.T) {
 	f := named(t, policy())
 	f.k = keyring.Create(keyring.Key{ID: "EXAMPLEkey01", Name: "billing"}, at(0), f.p, keyring.Material{Digest: digest(1)})
 	f.must(f.overlap(0, 24*time.Hour))
-	if text := f.refused(keyring.ErrPlaintextGone, f.rollback(0, keyring.RollbackOptions{})); !strings.Contains(text, "force=true") {
+	if text := f.refused(keyring.ErrTokenGone, f.rollback(0, keyring.RollbackOptions{})); !strings.Contains(text, "force=true") {
 		t.Errorf("%q", text)
 	}
 	f.must(f.rollback(0, keyring.RollbackOptions{Force: true}))

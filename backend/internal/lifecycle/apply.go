@@ -83,7 +83,7 @@ func (kp *Keeper) advance(ctx context.Context, before *keyring.Key, onlyIfDue bo
 	cause := keyring.Cause{Now: k.Now(kp.Store.CorrectedNow()), Actor: keyring.ActorPeriodic}
 	_, pending := k.Pending()
 	if pending { // its promotion is put off if its client could not claim it
-		if k, err = kp.holdPromotion(ctx, KeepPlaintext(k, r), r, cause); err != nil {
+		if k, err = kp.holdPromotion(ctx, KeepToken(k, r), r, cause); err != nil {
 			return false, err
 		}
 	}

@@ -67,10 +67,10 @@ func (kp *Keeper) waitForClaims(ctx context.Context, k *keyring.Key, r *role.Rol
 	return nil, nil
 }
 
-// KeepPlaintext returns a copy of k in which the plaintext of the pending version is stored for
+// KeepToken returns a copy of k in which the plaintext of the pending version is stored for
 // good. That is right if the role has become retrievable since the version was made: nobody has
 // to claim it any more. In all other cases it returns k itself.
-func KeepPlaintext(k *keyring.Key, r *role.Role) *keyring.Key {
+func KeepToken(k *keyring.Key, r *role.Role) *keyring.Key {
 	pending, ok := k.Pending()
 	if !ok || !r.Retrievable || len(pending.SealedForClaim) == 0 || len(pending.Sealed) > 0 {
 		return k

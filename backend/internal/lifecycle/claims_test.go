@@ -247,7 +247,7 @@ func TestNoHandoverIsPlaintext(t *testing.T) {
 	_, _, _, err := w.keeper.Update(t.Context(), id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
 		return k.Rollback(keyring.Cause{Now: now}, r.Policy(), keyring.RollbackOptions{Overlap: time.Hour})
 	})
-	if !errors.Is(err, keyring.ErrPlaintextGone) {
+	if !errors.Is(err, keyring.ErrTokenGone) {
 		t.Errorf("a rollback: %v", err)
 	}
 	for _, change := range []func(k *keyring.Key, p keyring.Policy, c keyring.Cause) (*keyring.Key, error){

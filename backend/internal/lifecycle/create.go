@@ -174,7 +174,7 @@ func (spec *Spec) importDigest() *token.Digest {
 
 // checkUnused returns ErrImported if a key of the mount has the token, or had it and it is
 // compromised. It never says which key.
-func (kp *Keeper) checkUnused(ctx context.Context, d token.Digest, plaintext string) error {
+func (kp *Keeper) checkUnused(ctx context.Context, d token.Digest, apiKey string) error {
 	has, err := kp.Store.HasImports(ctx)
 	if err != nil {
 		return err
@@ -188,7 +188,7 @@ func (kp *Keeper) checkUnused(ctx context.Context, d token.Digest, plaintext str
 			return ErrImported
 		}
 	}
-	parsed, err := token.Parse(plaintext)
+	parsed, err := token.Parse(apiKey)
 	if err != nil {
 		return nil // not of our form: only an import can have it
 	}

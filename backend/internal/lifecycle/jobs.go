@@ -70,7 +70,7 @@ func (kp *Keeper) AfterLeak(
 	}
 	cause.Now, leak.Clock = now, now
 	leak.Overlap = min(leak.Overlap, r.MaxOverlapPeriod)
-	kept := KeepPlaintext(k, r) // it may be the successor
+	kept := KeepToken(k, r) // it may be the successor
 	m := keyring.AppliedJob{ID: leak.Incident}
 	if replace {
 		var err error

@@ -36,7 +36,7 @@ func (kp *Keeper) Revoke(ctx context.Context, id string, o keyring.RevokeOptions
 			}
 			minted, o.Successor = token, &material
 		}
-		kept := KeepPlaintext(k, r) // it may be the successor
+		kept := KeepToken(k, r) // it may be the successor
 		if pending, ok := kept.Pending(); ok && successor {
 			why, err := kp.whyPendingNotClaimable(ctx, kept, pending)
 			if err != nil {
