@@ -225,7 +225,7 @@ func rolloverAnswer(keyID string, all []rollover.Judgement) response.Rollover {
 	r, report := all[0].Rollover, all[0].Report
 	progress := response.Rollover{
 		KeyID: keyID, From: r.From, To: r.To, Moved: report.Moved, Health: string(report.Status), Evidence: report.Evidence,
-		Deadline: r.Deadline, OverlapEnds: r.Planned, Laggards: laggardsAnswer(report.Laggards), Left: report.Left,
+		Deadline: r.Deadline, OverlapEnds: r.Planned, Laggards: laggardsAnswer(report.Laggards), Left: report.Lagging,
 	}
 	for _, s := range r.Sources {
 		progress.Sources = append(progress.Sources, response.RolloverSource{

@@ -126,9 +126,9 @@ type Report struct {
 	// recent traffic it is the share of the sources that have moved, and 0 if no use is known.
 	Moved    float64
 	Laggards []Laggard
-	// Left are the sources because of which clients are not Safe. Waiting is when one of them that was
+	// Lagging are the sources because of which clients are not Safe. Waiting is when one of them that was
 	// not refused has come last.
-	Left     []string
+	Lagging  []string
 	Waiting  time.Time
 	Evidence []string
 
@@ -269,7 +269,7 @@ func (j *judge) clients() Clients {
 	if len(j.behind) == 0 || j.r.Promoted.IsZero() || !over && j.progress() < veryLate && !j.isStalled() {
 		return Safe
 	}
-	switch j.report.Left = j.behind; {
+	switch j.report.Lagging = j.behind; {
 	case !j.lastRefused.IsZero():
 		return Refused
 	case over:
@@ -325,8 +325,8 @@ func (j *judge) describe() {
 	if n := len(j.r.Sources); n > 0 {
 		say("%d of %d sources have moved", n-len(j.behind), n)
 	}
-	if len(j.report.Left) > 0 {
-		say("not known to have moved: %s", strings.Join(j.report.Left, ", "))
+	if len(j.report.Lagging) > 0 {
+		say("not known to have moved: %s", strings.Join(j.report.Lagging, ", "))
 	}
 	switch {
 	case j.newTotal > 0 || j.oldTotal == 0:

@@ -180,7 +180,7 @@ func TestJudgeHoldsItsPromises(t *testing.T) {
 		for _, l := range got.Laggards {
 			lag[l.Source] = true
 		}
-		for _, name := range got.Left {
+		for _, name := range got.Lagging {
 			if !lag[name] {
 				t.Fatalf("%s is left and no laggard", name)
 			}

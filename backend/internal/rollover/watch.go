@@ -154,9 +154,9 @@ func isToJudge(k *keyring.Key, v *keyring.Version, r *role.Role, now time.Time) 
 func recordProgress(k *keyring.Key, v *keyring.Version, r *role.Role, use Known, c keyring.Cause) {
 	point, look := passed(v, r.Reminders, c.Now), passed(v, looks, c.Now)
 	report := rolloverOf(k, v, use, c.Now).Judge(c.Now)
-	left := slices.DeleteFunc(slices.Clone(report.Laggards), func(l Laggard) bool { return !l.counts })
-	if point > v.Reminded && len(left) > 0 {
-		detail := fmt.Sprintf("%d%% of the overlap is over; still on version %d: %s", point, v.Number, laggardNames(left))
+	lagging := slices.DeleteFunc(slices.Clone(report.Laggards), func(l Laggard) bool { return !l.counts })
+	if point > v.Reminded && len(lagging) > 0 {
+		detail := fmt.Sprintf("%d%% of the overlap is over; still on version %d: %s", point, v.Number, laggardNames(lagging))
 		k.Record(c, keyring.EventRolloverReminder, v.Number, detail)
 	}
 	if look > 0 && len(report.Laggards) == 0 {

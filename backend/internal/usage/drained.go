@@ -52,8 +52,8 @@ func (s *Store) Drained(ctx context.Context, k *keyring.Key, number int, quiet t
 	if number <= dropped {
 		return keyring.DrainVerdict{Next: again, Why: "its sources were too many to be kept"}
 	}
-	if left := s.tracker.storedLaggards(k, &old, use, seen); len(left) > 0 {
-		return keyring.DrainVerdict{Next: again, Why: notMoved + strings.Join(left, ", ")}
+	if lagging := s.tracker.storedLaggards(k, &old, use, seen); len(lagging) > 0 {
+		return keyring.DrainVerdict{Next: again, Why: notMoved + strings.Join(lagging, ", ")}
 	}
 	return verdict
 }
@@ -94,54 +94,54 @@ func (t *Tracker) drained(k *keyring.Key, number int, quiet time.Duration, from,
 			clock.Stamp(quietSince), needed, rule)}, seen{}
 	}
 	again := knownUntil.Add(recheckAfter(&old, quiet, knownUntil))
-	left, moved := t.laggards(known.versions, k, &old)
-	if len(left) > 0 {
-		return keyring.DrainVerdict{Next: again, Why: notMoved + strings.Join(left, ", ")}, seen{}
+	lagging, moved := t.laggards(known.versions, k, &old)
+	if len(lagging) > 0 {
+		return keyring.DrainVerdict{Next: again, Why: notMoved + strings.Join(lagging, ", ")}, seen{}
 	}
-	if left := instancesOn(k, number); unknownBefore && len(left) > 0 {
-		return keyring.DrainVerdict{Next: again, Why: "earlier use is not known, and said to be on it: " + strings.Join(left, ", ")}, seen{}
+	if lagging := instancesOn(k, number); unknownBefore && len(lagging) > 0 {
+		return keyring.DrainVerdict{Next: again, Why: "earlier use is not known, and said to be on it: " + strings.Join(lagging, ", ")}, seen{}
 	}
 	return keyring.DrainVerdict{Drained: true, Why: fmt.Sprintf("unused since %s, no source left on it", clock.Stamp(quietSince))},
 		seen{moved: moved, all: used != nil && !known.since.After(old.CreatedTime)}
 }
 
-// storedLaggards returns the labels of the sources in storage that are left on old, a version
+// storedLaggards returns the labels of the sources in storage that are still on old, a version
 // of k. use is what storage knows. Neither use nor memory has these sources on a successor
 // since old was superseded.
 func (t *Tracker) storedLaggards(k *keyring.Key, old *keyring.Version, use map[int]Version, seen seen) []string {
 	next, since := successors(k, old.Number), old.SupersededTime.Truncate(time.Millisecond)
-	var left []string
+	var lagging []string
 	for name, src := range use[old.Number].Sources {
 		switch {
 		case src.Count == 0, name == Other && seen.all, name != Other && seen.moved[t.hash(name)]:
 		case name == Other:
 			// Only the process that saw these sources can tell them apart.
-			left = append(left, fmt.Sprintf("sources beyond the first %d", page.MaxSources))
+			lagging = append(lagging, fmt.Sprintf("sources beyond the first %d", page.MaxSources))
 		case !slices.ContainsFunc(next, func(n int) bool {
 			s := use[n].Sources[name]
 			return s.Count > 0 && !s.LastUsed.Before(since)
 		}):
-			left = append(left, LabelOf(name))
+			lagging = append(lagging, LabelOf(name))
 		}
 	}
-	slices.Sort(left)
-	return left
+	slices.Sort(lagging)
+	return lagging
 }
 
 // instancesOn returns the client instances that have last confirmed this version. They matter
 // if earlier use is not known: a crash may have lost their uses.
 func instancesOn(k *keyring.Key, number int) []string {
-	var left []string
+	var lagging []string
 	for _, c := range k.Confirmations {
 		if c.Version == number {
-			left = append(left, "instance "+c.Instance)
+			lagging = append(lagging, "instance "+c.Instance)
 		}
 	}
-	slices.Sort(left)
-	if over := len(left) - page.MaxSources; over > 0 {
-		left = append(left[:page.MaxSources], fmt.Sprintf("and %d more", over))
+	slices.Sort(lagging)
+	if over := len(lagging) - page.MaxSources; over > 0 {
+		lagging = append(lagging[:page.MaxSources], fmt.Sprintf("and %d more", over))
 	}
-	return left
+	return lagging
 }
 
 // recheckAfter returns how long to wait before the next look at a version that is quiet but has
@@ -164,9 +164,9 @@ func successors(k *keyring.Key, number int) []int {
 	return next
 }
 
-// laggards returns the labels of the sources that are left on a version, and the hashes of
+// laggards returns the labels of the sources that are still on a version, and the hashes of
 // those that have moved: they were accepted with one of its successors since it was superseded.
-func (t *Tracker) laggards(versions map[int]*version, k *keyring.Key, from *keyring.Version) (left []string, moved map[uint64]bool) {
+func (t *Tracker) laggards(versions map[int]*version, k *keyring.Key, from *keyring.Version) (lagging []string, moved map[uint64]bool) {
 	moved = map[uint64]bool{}
 	for _, n := range successors(k, from.Number) {
 		v := versions[n]
@@ -192,10 +192,10 @@ func (t *Tracker) laggards(versions map[int]*version, k *keyring.Key, from *keyr
 	}
 	for name, s := range old.sources {
 		if name != Other && s.Count > 0 && !moved[t.hash(name)] {
-			left = append(left, LabelOf(name))
+			lagging = append(lagging, LabelOf(name))
 		}
 	}
-	slices.Sort(left)
+	slices.Sort(lagging)
 	unnamed := 0
 	for hash := range old.overflow {
 		if !moved[hash] {
@@ -204,11 +204,11 @@ func (t *Tracker) laggards(versions map[int]*version, k *keyring.Key, from *keyr
 	}
 	switch {
 	case old.overflown:
-		left = append(left, fmt.Sprintf("an unknown number of the sources beyond %d", page.MaxSources+maxOverflow))
+		lagging = append(lagging, fmt.Sprintf("an unknown number of the sources beyond %d", page.MaxSources+maxOverflow))
 	case unnamed > 0:
-		left = append(left, fmt.Sprintf("%d of the sources beyond the first %d", unnamed, page.MaxSources))
+		lagging = append(lagging, fmt.Sprintf("%d of the sources beyond the first %d", unnamed, page.MaxSources))
 	}
-	return left, moved
+	return lagging, moved
 }
 
 // LabelOf returns the label of a source: the part of its name that the caller chose, or

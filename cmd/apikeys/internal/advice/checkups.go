@@ -28,7 +28,7 @@ var checkups = [...]checkup{
 	{"audit log", "", unhashedSecrets},
 	{"incidents", "no incident waits for a decision", undecided},
 	{"refused clients", "no client of an existing key was refused in the last 24 hours for a reason that still holds", refusedClients},
-	{"rollovers", "no client is left behind", leftClients},
+	{"rollovers", "no client is left behind", laggingClients},
 	{"new keys", "every new key was fetched within a day", uncollected},
 	{"roles", "all roles rotate their keys", still},
 	{"verifiers", "all verifiers are up to date, and their clocks are correct", lagging},

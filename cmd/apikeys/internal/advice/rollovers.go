@@ -27,7 +27,7 @@ const (
 	maxListed = 10
 )
 
-func leftClients(ctx context.Context, a *Advisor) ([]Finding, error) {
+func laggingClients(ctx context.Context, a *Advisor) ([]Finding, error) {
 	list, err := a.Engine.Rollovers(ctx, "health")
 	if err != nil {
 		return nil, err

@@ -87,7 +87,7 @@ func (c *Change) line() string {
 	}
 	text += words(c.Health) + ", " + c.progress(c.Time)
 	if len(c.Left) > 0 {
-		text += "; left: " + phrase.Few(engine.ShownSources(c.Left), maxLeft, len(c.Left))
+		text += "; left: " + phrase.Few(engine.ShownSources(c.Left), maxLaggards, len(c.Left))
 	}
 	return text
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/picture"
 )
 
-// maxLeft is how many clients that still use the old version are named.
-const maxLeft = 8
+// maxLaggards is how many clients that still use the old version are named.
+const maxLaggards = 8
 
 // frame draws the rollovers into this many columns and lines, where 0 means any number. It
 // also returns how many of them had room.
@@ -105,7 +105,7 @@ func (w *watch) block(r *rollover, width int, now time.Time) []string {
 	lines := console.Wrap(fmt.Sprintf("%s: %s, %s.", name, w.paint(color, words(r.state.Health)), change.progress(now)), width)
 	lines = append(lines, r.draw(width, now)...)
 	for _, l := range r.state.Versions {
-		if left := namesLeft(l.Laggards, now); left != "" {
+		if left := laggardNames(l.Laggards, now); left != "" {
 			lines = append(lines, console.Wrap(fmt.Sprintf("Still on version %d: %s.", l.From, console.Plain(left)), width)...)
 		}
 	}
@@ -121,18 +121,18 @@ func (w *watch) block(r *rollover, width int, now time.Time) []string {
 	return lines
 }
 
-// namesLeft returns the clients that still use the old version, and when they were last
+// laggardNames returns the clients that still use the old version, and when they were last
 // seen.
-func namesLeft(all []engine.Laggard, now time.Time) string {
+func laggardNames(all []engine.Laggard, now time.Time) string {
 	var names []string
-	for _, l := range all[:min(len(all), maxLeft)] {
+	for _, l := range all[:min(len(all), maxLaggards)] {
 		name := l.Shown()
 		if !l.Used.IsZero() {
 			name += " (" + picture.Span(max(0, now.Sub(l.Used))) + " ago)"
 		}
 		names = append(names, name)
 	}
-	return phrase.Few(names, maxLeft, len(all))
+	return phrase.Few(names, maxLaggards, len(all))
 }
 
 // draw returns a picture of the versions that are accepted, or that clients still use.

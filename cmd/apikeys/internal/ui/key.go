@@ -45,8 +45,8 @@ type sourceRow struct {
 	// Uses has the number of uses in the last day for each of Columns.
 	Uses []int64
 	Used moment
-	// Left means that it still uses a version that ends.
-	Left bool
+	// Lagging means that it still uses a version that ends.
+	Lagging bool
 	// Networks are those of its clients that still use such a version.
 	Networks []string
 }
@@ -99,9 +99,9 @@ func (s *server) key(ctx context.Context, q *question) (any, error) {
 	if p.NoRollover != "" {
 		rollover = nil
 	}
-	var left []engine.Laggard
+	var lagging []engine.Laggard
 	if rollover != nil {
-		p.Rolling, p.Health, p.Moved, left = true, health(rollover), int(100*rollover.Moved), rollover.Behind()
+		p.Rolling, p.Health, p.Moved, lagging = true, health(rollover), int(100*rollover.Moved), rollover.Behind()
 		p.Worried = rollover.Clients != engine.ClientsSafe
 		for _, text := range rollover.Evidence {
 			p.Evidence = append(p.Evidence, engine.ShownText(text))
@@ -118,7 +118,7 @@ func (s *server) key(ctx context.Context, q *question) (any, error) {
 		}
 	}
 	p.versionChart = s.drawVersions(k.Versions, use)
-	p.Columns, p.Sources = s.sources(k, use, left)
+	p.Columns, p.Sources = s.sources(k, use, lagging)
 	p.History, p.Old = s.happenings(past)
 	p.Actions = s.actions(k, id, rollover)
 	return p, nil
@@ -139,7 +139,7 @@ func health(r *engine.Rollover) string {
 const mostColumns = 3
 
 // sources returns who used the versions that are accepted or were used lately.
-func (s *server) sources(k *engine.KeyDetail, use map[int]engine.Usage, left []engine.Laggard) (columns []int, rows []sourceRow) {
+func (s *server) sources(k *engine.KeyDetail, use map[int]engine.Usage, lagging []engine.Laggard) (columns []int, rows []sourceRow) {
 	since := s.now().Add(-24 * time.Hour)
 	for _, v := range k.Versions { // newest first
 		accepted := v.State == "pending" || v.State == "active" || v.State == "retiring"
@@ -154,11 +154,11 @@ func (s *server) sources(k *engine.KeyDetail, use map[int]engine.Usage, left []e
 			row := found[name]
 			if row == nil {
 				row = &sourceRow{Name: engine.ShownSource(name), Uses: make([]int64, len(columns)), Used: s.at(u.Used)}
-				for _, l := range left {
+				for _, l := range lagging {
 					if l.Source != name {
 						continue
 					}
-					row.Left = true
+					row.Lagging = true
 					for _, n := range l.Networks {
 						if !slices.Contains(row.Networks, n.Network) {
 							row.Networks = append(row.Networks, n.Network)
@@ -179,7 +179,7 @@ func (s *server) sources(k *engine.KeyDetail, use map[int]engine.Usage, left []e
 	}
 	for _, first := range []bool{true, false} { // those who must still move
 		for _, name := range slices.Sorted(maps.Keys(found)) {
-			if found[name].Left == first {
+			if found[name].Lagging == first {
 				rows = append(rows, *found[name])
 			}
 		}

@@ -34,8 +34,8 @@ type rolloverRow struct {
 	Deadline moment
 	Moved    int
 	Health   string
-	// Left names the clients that still use the old version.
-	Left string
+	// Laggards names the clients that still use the old version.
+	Laggards string
 	// Command helps them, if they need help.
 	Command string
 	// next is the deadline if it is to come, and otherwise zero.
@@ -69,7 +69,7 @@ func (s *server) rollovers(ctx context.Context, q *question) (any, error) {
 		}
 		row := rolloverRow{
 			Name: names[i], From: r.From, To: r.To, Deadline: s.at(r.Deadline),
-			Moved: int(100 * r.Moved), Health: health(r), Left: advice.Names(r.Laggards),
+			Moved: int(100 * r.Moved), Health: health(r), Laggards: advice.Names(r.Laggards),
 		}
 		if row.next = r.NextEnd(s.now()); !row.next.IsZero() {
 			row.Deadline = s.at(row.next)
