@@ -211,7 +211,7 @@ func (b *Backend) periodic(ctx context.Context, req *logical.Request) (err error
 	if err != nil {
 		return err
 	}
-	if e.writable && !e.fence.Over() {
+	if e.writable && !e.fence.KnownSuperseded() {
 		for _, w := range e.workers.all() {
 			w.Wake()
 		}
@@ -236,7 +236,7 @@ func (b *Backend) clean(context.Context) {
 	}
 	e.fence.Close()
 	e.running.stop()
-	if e.fence.Over() {
+	if e.fence.KnownSuperseded() {
 		return // another process leads, so nothing may be stored any more
 	}
 	ctx, cancel := context.WithCancel(context.Background())

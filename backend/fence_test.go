@@ -115,7 +115,7 @@ func TestAProcessThatIsSupersededAnswersNothing(t *testing.T) {
 				} else {
 					first.clock.Advance(fence.Every)
 					first.code(tokens[1]) // starts a check of storage
-					until(t, "the fence", first.engineNow().fence.Over)
+					until(t, "the fence", first.engineNow().fence.KnownSuperseded)
 				}
 				if a := ask(first, tokens); a.status != http.StatusServiceUnavailable || !strings.Contains(a.errText, "taken charge") || len(a.data) > 0 {
 					t.Errorf("the first process answers %s", a)

@@ -93,11 +93,11 @@ func (d *WriteAccess) ReadOnly() bool { return d.readOnly.Load() }
 // concurrent use.
 type Fence struct {
 	*WriteAccess
-	storage Storage
-	clock   clock.Clock
-	process string
-	logger  hclog.Logger
-	onOver  func()
+	storage      Storage
+	clock        clock.Clock
+	process      string
+	logger       hclog.Logger
+	onSuperseded func()
 
 	last atomic.Pointer[look]
 
@@ -118,17 +118,17 @@ type look struct {
 	// answered is when the last look began that storage has answered.
 	answered time.Duration
 	// failing is set if storage did not answer the last look that has ended.
-	failing bool
-	over    bool
+	failing    bool
+	superseded bool
 	// done is closed when the look ends. It is nil if the look has ended.
 	done chan struct{}
 }
 
 // New returns the fence of a process. process is its name, which no other one
-// has. onOver is called once, when the process is superseded. Storage is neither read nor
+// has. onSuperseded is called once, when the process is superseded. Storage is neither read nor
 // written before the first call of Superseded.
-func New(s Storage, c clock.Clock, process string, logger hclog.Logger, access *WriteAccess, onOver func()) *Fence {
-	f := &Fence{WriteAccess: access, storage: s, clock: c, process: process, logger: logger, onOver: onOver}
+func New(s Storage, c clock.Clock, process string, logger hclog.Logger, access *WriteAccess, onSuperseded func()) *Fence {
+	f := &Fence{WriteAccess: access, storage: s, clock: c, process: process, logger: logger, onSuperseded: onSuperseded}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	long := c.Elapsed() - 24*time.Hour
 	f.last.Store(&look{began: long, answered: long})
@@ -139,16 +139,16 @@ func New(s Storage, c clock.Clock, process string, logger hclog.Logger, access *
 // holds.
 func (f *Fence) Close() { f.cancel() }
 
-// Over reports whether it is known that this process is superseded. It touches no storage.
-func (f *Fence) Over() bool { return f.last.Load().over }
+// KnownSuperseded reports whether it is known that this process is superseded. It touches no storage.
+func (f *Fence) KnownSuperseded() bool { return f.last.Load().superseded }
 
 // Superseded reports whether another process has taken charge of the mount, or may have.
 // The first call makes this process take charge. If the last answer of storage is older
 // than Fresh, Superseded waits for the next one, but no longer than Patience.
 func (f *Fence) Superseded(ctx context.Context) bool {
 	now, l := f.clock.Elapsed(), f.last.Load()
-	if l.over || l.done == nil && now-l.began < Every {
-		return l.over || f.WritesRefused()
+	if l.superseded || l.done == nil && now-l.began < Every {
+		return l.superseded || f.WritesRefused()
 	}
 	if l.done == nil {
 		next := &look{began: now, answered: l.answered, failing: l.failing, done: make(chan struct{})}
@@ -160,14 +160,14 @@ func (f *Fence) Superseded(ctx context.Context) bool {
 		}
 	}
 	if l.done == nil || l.failing || now-l.answered < Fresh || now-l.began >= Patience {
-		return l.over || f.WritesRefused()
+		return l.superseded || f.WritesRefused()
 	}
 	select {
 	case <-l.done:
 	case <-ctx.Done():
 	case <-f.clock.After(Patience - (now - l.began)):
 	}
-	return f.Over() || f.WritesRefused()
+	return f.KnownSuperseded() || f.WritesRefused()
 }
 
 // look reads storage, replaces l by its result, and closes l.done.
@@ -175,23 +175,23 @@ func (f *Fence) look(l *look) {
 	ended := &look{began: l.began, answered: l.answered}
 	ctx, cancel := context.WithTimeout(f.ctx, lookTime)
 	defer cancel()
-	over, err := f.judge(ctx)
+	superseded, err := f.judge(ctx)
 	if err != nil {
 		ended.failing = true
 		f.logger.Debug("it could not be checked whether another process has taken charge of this mount", "error", err)
 	} else {
-		ended.answered, ended.over = l.began, over
+		ended.answered, ended.superseded = l.began, superseded
 	}
 	f.last.Store(ended)
 	close(l.done)
-	if over {
-		f.onOver()
+	if superseded {
+		f.onSuperseded()
 	}
 }
 
 // judge lists the processes that took charge, and reports whether a later one than this is
 // among them. If this one is not in the list, it takes charge.
-func (f *Fence) judge(ctx context.Context) (over bool, err error) {
+func (f *Fence) judge(ctx context.Context) (superseded bool, err error) {
 	defer panics.Recover(&err)
 	names, err := f.storage.FenceEntries(ctx)
 	if err != nil {

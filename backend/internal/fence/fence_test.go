@@ -92,17 +92,17 @@ var errStorage = errors.New("storage is down")
 
 type process struct {
 	*Fence
-	t    *testing.T
-	over chan struct{}
-	log  *bytes.Buffer
+	t          *testing.T
+	superseded chan struct{}
+	log        *bytes.Buffer
 }
 
 // start returns a process that has tried to take charge.
 func start(t *testing.T, n *names, c clock.Clock, boot string) *process {
 	t.Helper()
-	p := &process{t: t, over: make(chan struct{}, 9), log: &bytes.Buffer{}}
+	p := &process{t: t, superseded: make(chan struct{}, 9), log: &bytes.Buffer{}}
 	logger := hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: p.log})
-	p.Fence = New(n, c, boot, logger, NewWriteAccess(logger), func() { p.over <- struct{}{} })
+	p.Fence = New(n, c, boot, logger, NewWriteAccess(logger), func() { p.superseded <- struct{}{} })
 	t.Cleanup(p.Close)
 	if p.Superseded(t.Context()) {
 		t.Errorf("%s is superseded when it starts", boot)
@@ -124,7 +124,7 @@ func (p *process) settled(c *clock.Manual) bool {
 	c.Advance(Fresh)
 	p.Superseded(p.t.Context())
 	p.ended()
-	return p.Over()
+	return p.KnownSuperseded()
 }
 
 func TestTheLaterProcessIsInCharge(t *testing.T) {
@@ -139,14 +139,14 @@ func TestTheLaterProcessIsInCharge(t *testing.T) {
 	n.has(t, "0000000001-a", "0000000002-B")
 	c.Advance(Every)
 	a.Superseded(t.Context())
-	<-a.over
+	<-a.superseded
 	if !a.Superseded(t.Context()) || b.settled(c) {
 		t.Error("the first goes on, or the second stands down")
 	}
 	b.Tidy(t.Context())
 	n.has(t, "0000000002-B")
 	lists := n.lists
-	if !a.settled(c) || n.lists != lists || len(a.over) > 0 {
+	if !a.settled(c) || n.lists != lists || len(a.superseded) > 0 {
 		t.Error("who is superseded asks again, or says so twice")
 	}
 }
@@ -186,7 +186,7 @@ func TestNumbersAreComparedAndNotTexts(t *testing.T) {
 	n, c := &names{all: []string{"9-z", "0000000010-y", "folder/", "x", "-3-x", "99999999999999999999-x"}}, clock.NewManual(time.Time{})
 	a := start(t, n, c, "a")
 	if a.settled(c) || !slices.Contains(n.all, "0000000011-a") {
-		t.Errorf("over: %v, storage has %q", a.Over(), n.all)
+		t.Errorf("over: %v, storage has %q", a.KnownSuperseded(), n.all)
 	}
 }
 
@@ -231,7 +231,7 @@ func TestAStorageThatFailsChangesNothing(t *testing.T) {
 	a := start(t, n, c, "a") // the list has failed, so nothing is known
 	n.set(func() { n.noList, n.noWrite = nil, errStorage })
 	if a.settled(c) || n.puts != 1 {
-		t.Errorf("over: %v after %d writes that failed", a.Over(), n.puts)
+		t.Errorf("over: %v after %d writes that failed", a.KnownSuperseded(), n.puts)
 	}
 	n.set(func() { n.noWrite = nil })
 	if a.settled(c) {
@@ -277,9 +277,9 @@ func TestAStorageThatHangsHoldsRequestsUpOnce(t *testing.T) {
 	}
 	for waiting := true; waiting; {
 		select {
-		case over := <-answered:
+		case superseded := <-answered:
 			waiting = false
-			if over {
+			if superseded {
 				t.Error("superseded by a storage that hangs")
 			}
 		case <-clock.System().After(time.Millisecond): // repeated until the request waits for the clock
@@ -336,7 +336,7 @@ func TestWhoIsRefusedAWriteForWantOfTheLeadIsInDoubt(t *testing.T) {
 	n.set(func() { n.noWrite = errStorage })
 	a.RecordRefusal()
 	a.RecordRefusal()
-	if !a.Superseded(t.Context()) || a.Over() {
+	if !a.Superseded(t.Context()) || a.KnownSuperseded() {
 		t.Error("not in doubt at once, or over for good")
 	}
 	for range 20 {
