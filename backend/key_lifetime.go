@@ -79,8 +79,8 @@ func endWords(k *keyring.Key) string {
 
 // warnClosed adds a warning if the key in the answer is refused as a whole.
 func (c *call) warnClosed(k *keyring.Key, p keyring.Policy) {
-	if gate := k.ClosedBy(c.store.Now(), p); gate != nil {
-		c.warn("the key " + gate.Why + ": every version of it is refused until " + gate.Opens)
+	if closed := k.ClosedBy(c.store.Now(), p); closed != nil {
+		c.warn("the key " + closed.Why + ": every version of it is refused until " + closed.Opens)
 	}
 }
 

@@ -52,7 +52,7 @@ type Key struct {
 	CreatedBy   string `json:"created_by,omitempty"`
 	CreatedByID string `json:"created_by_id,omitempty"`
 	// ExpireTime is when the key as a whole expires, zero for never. It ends no version: see
-	// Gate. ExpiryTold is the last time at which this end was told: ExpireTime itself if
+	// Closed. ExpiryTold is the last time at which this end was told: ExpireTime itself if
 	// key.expired was recorded, and earlier for key.expiring.
 	ExpireTime time.Time `json:"expire_time,omitzero"`
 	ExpiryTold time.Time `json:"expiry_told,omitzero"`

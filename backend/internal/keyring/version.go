@@ -155,7 +155,7 @@ func (v *Version) ExpiredAt(now time.Time) bool {
 }
 
 // AcceptedAt reports whether the version is accepted at now by its own state and times. The key
-// as a whole may still be refused, see Gate. A zero Version is never accepted.
+// as a whole may still be refused, see Closed. A zero Version is never accepted.
 func (v *Version) AcceptedAt(now time.Time) bool {
 	state := v.StateAt(now)
 	return state != StateUnknown && !state.Ended()
