@@ -154,11 +154,11 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 			{Amend: watch.Amend, Due: rollover.Due}, {Before: ended.NoteEnded}, {After: incidents.Committed}, {After: b.metrics.Committed}, {After: box.Committed},
 		},
 		Unqueued: worker.NewQueue[string](workers.events, lifecycle.MaxUnqueuedKeys), Outbox: box,
-		JobOver: func(mark string) bool {
-			if incident.IDOf(mark) != "" {
-				return incidents.Over(mark)
+		JobOver: func(job string) bool {
+			if incident.IDOf(job) != "" {
+				return incidents.Over(job)
 			}
-			return underWay.Over(mark)
+			return underWay.Over(job)
 		},
 	}
 	polls := verifiers.NewPolls(b.clock)

@@ -79,13 +79,13 @@ func (all unfinishedIncidents) versionsOf(k *keyring.Key, now time.Time) rollove
 // is the version in the request, or 0, and done says in a word what the change does to it.
 func (all unfinishedIncidents) refuse(k, next *keyring.Key, asked int, now time.Time, done string) error {
 	number, _ := changeOf(k, next, asked, now)
-	mark, named := all.versionsOf(k, now)[number]
+	uid, named := all.versionsOf(k, now)[number]
 	if !named {
 		return nil
 	}
-	id := incident.IDOf(mark)
+	id := incident.IDOf(uid)
 	remedy := "that incident is about to end it"
-	if slices.ContainsFunc(all, func(s unfinishedIncident) bool { return s.UID == mark && s.Mode == incident.Decide }) {
+	if slices.ContainsFunc(all, func(s unfinishedIncident) bool { return s.UID == uid && s.Mode == incident.Decide }) {
 		remedy = fmt.Sprintf("decide with mode at incidents/%s, or close that with action=close and a reason if it was a false alarm", id)
 	}
 	return badInput("version %d of %s has leaked (incident %s) and cannot be %s: %s", number, k.Label(), id, done, remedy)

@@ -75,7 +75,7 @@ func (b *Backend) handOver(ctx context.Context, c *call) (*logical.Response, err
 	// The code is stored before the key. A crash between the two leaves a code that
 	// the key does not know. It is refused, and nobody has it.
 	id := hex.EncodeToString(unique)
-	if err := c.store.MarkHandovers(ctx); err != nil {
+	if err := c.store.FlagHandovers(ctx); err != nil {
 		return nil, err
 	}
 	code, expires, err := c.claims.HandOver(ctx, k.ID, id, life)

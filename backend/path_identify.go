@@ -119,8 +119,8 @@ func (b *Backend) identify(ctx context.Context, c *call) (*logical.Response, err
 		id.ClaimWebhook = c.hooks.Undelivered(k.ID)
 	}
 	for _, number := range k.Accepted(now) {
-		if mark, named := s.Suspects[number]; named {
-			id.LeakedVersion, id.LeakIncident = number, incident.IDOf(mark)
+		if uid, named := s.Suspects[number]; named {
+			id.LeakedVersion, id.LeakIncident = number, incident.IDOf(uid)
 		}
 	}
 	data := response.Data(id)

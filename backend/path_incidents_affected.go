@@ -53,25 +53,25 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 		return response.AffectedKey{KeyID: t.KeyID, Versions: t.Versions, Deleted: true}
 	}
 	key := response.AffectedKey{KeyID: t.KeyID, Name: k.Name, Role: k.Role, Deleted: !k.Deleted.IsZero()}
-	m, marked := k.FindJob(i.UID)
+	m, applied := k.FindJob(i.UID)
 	switch {
 	case m.NoSuccessor != "" && k.Latest() < m.Version: // Version is the number that the next one will have
 		key.NoSuccessor = m.NoSuccessor
 	case m.Version > 0:
 		key.Successor = m.Version
 	}
-	if marked {
+	if applied {
 		key.Holder = incident.ClientState(k, i.UID)
 		key.CodeSent = (&refusals.Subject{Key: k, Now: now}).OfAccepted().Sent
 	}
 	var concerned []int
-	if !marked { // the incident is undecided, or its work has not changed the key
+	if !applied { // the incident is undecided, or its work has not changed the key
 		concerned = k.Leaked(i.Leak(t, now), now)
 	}
 	endedBy := map[string]bool{}
 	for n := range k.Versions {
 		v := &k.Versions[n]
-		if affects := marked && m.Affects(v); !affects && !slices.Contains(concerned, v.Number) {
+		if affects := applied && m.Affects(v); !affects && !slices.Contains(concerned, v.Number) {
 			continue
 		}
 		key.Versions = append(key.Versions, v.Number)
@@ -98,7 +98,7 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 }
 
 // reachOf returns what an incident does to k beyond what t names. concerned are its versions, and m its
-// mark in k, if there is one.
+// AppliedJob in k, if there is one.
 func reachOf(k *keyring.Key, t incident.Target, concerned []int, m keyring.AppliedJob) (r response.Reach) {
 	for _, number := range concerned {
 		if v, _ := k.Version(number); t.Versions != nil && !t.Names(&v) {

@@ -229,7 +229,7 @@ func (b *Backend) dealWithReported(ctx context.Context, c *call, found *foundTar
 }
 
 // unanswered returns the reported versions of k for which mode does more than has been done: it would
-// end a version that they concern for good, or earlier. The marks of the incidents that have dealt with
+// end a version that they concern for good, or earlier. The UIDs of the incidents that have dealt with
 // the others are added to again.
 func (c *call) unanswered(ctx context.Context, k *keyring.Key, reported []int, mode incident.Mode, again map[string]bool) (left []int, err error) {
 	now := k.Now(c.store.Now())

@@ -244,10 +244,10 @@ func judgementsAnswer(s *refusals.Subject, all []rollover.Judgement) (versions [
 			continue
 		}
 		v, _ := s.Key.Version(l.From)
-		mark, _ := s.Suspects.Tainted(s.Key, &v)
+		uid, _ := s.Suspects.Tainted(s.Key, &v)
 		versions = append(versions, response.Leaving{
 			From: l.From, Health: string(l.Report.Status), Deadline: l.Deadline, Laggards: laggardsAnswer(l.Report.Laggards),
-			Period: seconds(s.Extension(l.From)), Incident: incident.IDOf(mark),
+			Period: seconds(s.Extension(l.From)), Incident: incident.IDOf(uid),
 		})
 	}
 	return versions

@@ -167,7 +167,7 @@ func (b *Backend) writeWebhook(ctx context.Context, c *call) (*logical.Response,
 		if err := c.checkNamedAgain(&was, h); err != nil {
 			return err
 		}
-		return c.store.MarkHooks(ctx) // the mark has to be stored before the first webhook, and only for a valid one
+		return c.store.FlagHooks(ctx) // the flag has to be stored before the first webhook, and only for a valid one
 	})
 	var refusal *webhook.InputError
 	if errors.As(err, &refusal) {

@@ -43,7 +43,7 @@ type entry struct {
 	// stale is set when the feed names the key. The entry is not accepted any more.
 	stale  atomic.Bool
 	record *record.Record
-	role   *roleMark
+	role   *sharedRole
 	age    age
 	// seq is the place in the feed up to which the record is known to be current.
 	seq uint64
@@ -64,10 +64,10 @@ func (a age) generation() uint32 { return uint32(a >> 32) }
 
 func (a age) fetched() tick { return tick(a) } //nolint:gosec // the lower half
 
-// roleMark is shared by the entries of all keys of a role. Once over is set, none of
+// sharedRole is shared by the entries of all keys of a role. Once over is set, none of
 // them is accepted. That happens when the limits of the role change, and when the feed
 // is reset.
-type roleMark struct {
+type sharedRole struct {
 	over atomic.Bool
 	// outdated means that the limits have changed.
 	outdated atomic.Bool
@@ -83,7 +83,7 @@ type roleMark struct {
 const maxShared = 32
 
 // terms returns terms with these values, shared ones if it can.
-func (m *roleMark) terms(state record.State, scopes []string, ranges *[2][]netip.Prefix) *terms {
+func (m *sharedRole) terms(state record.State, scopes []string, ranges *[2][]netip.Prefix) *terms {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, known := range m.shared {

@@ -270,10 +270,10 @@ func (v *Verifier) apply(f *feedState, a *SyncAnswer, sent, received mono) {
 		}
 		next.generation++
 		v.changes.reset(a.Seq, received)
-		for _, mark := range v.roles {
-			mark.over.Store(true)
+		for _, role := range v.roles {
+			role.over.Store(true)
 		}
-		v.roles = map[string]*roleMark{}
+		v.roles = map[string]*sharedRole{}
 	} else {
 		v.outdateBeforeReset(next, a.Roles)
 		if len(a.Changed)+len(a.Roles) > 0 {
@@ -283,7 +283,7 @@ func (v *Verifier) apply(f *feedState, a *SyncAnswer, sent, received mono) {
 			former := v.role(name)
 			former.over.Store(true)
 			former.outdated.Store(true)
-			v.roles[name] = &roleMark{name: former.name, changed: a.Seq}
+			v.roles[name] = &sharedRole{name: former.name, changed: a.Seq}
 		}
 		for _, text := range a.Changed {
 			id, _ := parseID(text)

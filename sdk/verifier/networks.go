@@ -35,13 +35,13 @@ type seenNetworks struct {
 
 const (
 	turnBits = 8
-	// markBits are the bits of a mark.
-	markBits = 1<<20 - 1
+	// networkBits are the bits of a hash.
+	networkBits = 1<<20 - 1
 )
 
-// mark returns a short hash of a network, which is another one after the next report. Most keys are
-// used from one network: then a shortcut has its mark, and nothing else is looked at.
-func (s *seenNetworks) mark(of record.Network) int64 {
+// hash returns a short hash of a network, which is another one after the next report. Most keys are
+// used from one network: then a shortcut has its hash, and nothing else is looked at.
+func (s *seenNetworks) hash(of record.Network) int64 {
 	return int64((uint64(of)*0x9E3779B97F4A7C15 ^ s.turn.Load()*0xD6E8FEB86659FD93) >> 44)
 }
 

@@ -152,22 +152,22 @@ func (v *Verifier) keep(f *feedState, id keyID, r *record.Record, generation uin
 	}
 }
 
-// role returns the mark of a role, and makes it if there is none. The caller holds
+// role returns what the keys of a role share, and makes it if there is none. The caller holds
 // v.records.
-func (v *Verifier) role(name string) *roleMark {
-	mark := v.roles[name]
-	if mark == nil {
-		mark = &roleMark{name: strings.Clone(name)}
-		v.roles[name] = mark
+func (v *Verifier) role(name string) *sharedRole {
+	role := v.roles[name]
+	if role == nil {
+		role = &sharedRole{name: strings.Clone(name)}
+		v.roles[name] = role
 	}
-	return mark
+	return role
 }
 
 // newEntry returns an entry for a record, or nil if no version of it can be accepted.
 // Nil is not cached, so the engine is asked each time. The engine tells the digest of
 // an imported version only to those who present its token; newEntry copies the digests
 // that former has.
-func newEntry(r *record.Record, role *roleMark, former *entry) *entry {
+func newEntry(r *record.Record, role *sharedRole, former *entry) *entry {
 	if !r.Enabled || r.Deleted {
 		return nil
 	}

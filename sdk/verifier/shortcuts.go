@@ -60,7 +60,7 @@ type shortcut struct {
 	state     atomic.Uint64
 	low, high atomic.Uint64 // the tag
 	// until is the time at which the version next changes by time alone, in Unix
-	// nanoseconds, with the mark of the last client network in place of its markBits. So it
+	// nanoseconds, with the hash of the last client network in place of its networkBits. So it
 	// may be up to a millisecond early.
 	until   atomic.Int64
 	fetched atomic.Uint32 // the tick in which the record was asked for
@@ -73,7 +73,7 @@ type shortcut struct {
 // terms are the conditions under which a version is accepted. Many versions share the
 // same, which keeps them in the processor's cache.
 type terms struct {
-	role   *roleMark
+	role   *sharedRole
 	state  record.State
 	scopes []string
 	// ranges are the addresses that the key and its role are bound to; nil if there are
@@ -115,7 +115,7 @@ func (s *shortcuts) place(t tag, i uint64) uint64 {
 // still be valid.
 func (s *shortcuts) accept(apiKey string, check *Check, f *feedState, now mono, counts bool) (under *terms, key *record.Record, version *record.Version, noted bool) {
 	t := s.key.of(apiKey)
-	mark := s.networks.mark(f.networkOf(check.SourceIP))
+	hash := s.networks.hash(f.networkOf(check.SourceIP))
 	for i := uint64(0); i < places; {
 		place := s.place(t, i)
 		at := &s.all[place]
@@ -125,7 +125,7 @@ func (s *shortcuts) accept(apiKey string, check *Check, f *feedState, now mono, 
 			continue
 		}
 		terms, until := at.terms.Load(), at.until.Load()
-		if state&(writing|full) != 0 || terms == nil || terms.role.over.Load() || tick(at.fetched.Load()) < f.oldest || f.latest(now) >= until&^markBits ||
+		if state&(writing|full) != 0 || terms == nil || terms.role.over.Load() || tick(at.fetched.Load()) < f.oldest || f.latest(now) >= until&^networkBits ||
 			terms.ranges != nil && !allowed(terms.ranges, check.SourceIP) || !record.CoversAll(terms.scopes, check.Scopes) {
 			return nil, nil, nil, false
 		}
@@ -135,8 +135,8 @@ func (s *shortcuts) accept(apiKey string, check *Check, f *feedState, now mono, 
 			s.used[place/64].Or(1 << (place % 64))
 		}
 		if counts && at.state.CompareAndSwap(state, state+1) || !counts && at.state.Load()&^counted == state&^counted {
-			if noted = until&markBits == mark; !noted && counts {
-				at.until.CompareAndSwap(until, until&^markBits|mark)
+			if noted = until&networkBits == hash; !noted && counts {
+				at.until.CompareAndSwap(until, until&^networkBits|hash)
 			}
 			return terms, key, version, noted
 		}

@@ -59,7 +59,7 @@ var always = &feedState{good: math.MaxInt64}
 
 // testEntry is an entry with one version.
 func testEntry(id int) *entry {
-	return &entry{record: &record.Record{KeyID: strconv.Itoa(id), Versions: []record.Version{{Number: 1}}}, role: &roleMark{}}
+	return &entry{record: &record.Record{KeyID: strconv.Itoa(id), Versions: []record.Version{{Number: 1}}}, role: &sharedRole{}}
 }
 
 // learn makes a token known as the first version of e.

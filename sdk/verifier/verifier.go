@@ -50,7 +50,7 @@ type Verifier struct {
 	// them. A request that a shortcut accepts does not take it.
 	records sync.Mutex
 	changes changes
-	roles   map[string]*roleMark
+	roles   map[string]*sharedRole
 	// wrongMarks are marks that turned out to be wrong: a key exists whose id does not
 	// have them.
 	wrongMarks token.Marks
@@ -106,7 +106,7 @@ func New(c Config) (*Verifier, error) {
 	v := &Verifier{
 		config: c, engine: c.Engine, log: c.Logger, start: time.Now(), wall: c.WallClock, machine: machineTime,
 		shortcuts: newShortcuts(c.CacheSize, c.MaxUnreported), aliases: newDigests[keyID](c.CacheSize), negatives: newDigests[negative](maxNegatives),
-		changes: changes{maximum: maxChanged}, roles: map[string]*roleMark{},
+		changes: changes{maximum: maxChanged}, roles: map[string]*sharedRole{},
 		followed: true, kick: make(chan struct{}, 1), resets: make(chan struct{}, 1), ran: make(chan struct{}), synced: make(chan struct{}),
 	}
 	v.made = v.machine()

@@ -55,10 +55,10 @@ type Codes struct {
 	endMinutes map[int64]struct{}
 }
 
-// redemption describes one whose write failed: its mark, entry.Redemption, and the
+// redemption describes one whose write failed: its id, entry.Redemption, and the
 // encrypted key that the write removed from the entry.
 type redemption struct {
-	mark   string
+	id     string
 	sealed Sealed
 }
 

@@ -80,8 +80,8 @@ func (c *Codes) Redeem(ctx context.Context, code, request string, version int) (
 		c.unconfirmed.Remove(at.digest)
 		return e.grant(), nil
 	}
-	mark := make([]byte, 16)
-	if _, err := io.ReadFull(c.rand, mark); err != nil {
+	id := make([]byte, 16)
+	if _, err := io.ReadFull(c.rand, id); err != nil {
 		return Grant{}, fmt.Errorf("redeem a claim: %w", err)
 	}
 	sealed, now := e.Sealed, c.now()
@@ -96,7 +96,7 @@ func (c *Codes) Redeem(ctx context.Context, code, request string, version int) (
 	} else {
 		e.Sealed = nil
 	}
-	e.Redeemed, e.Redemption, e.Request, e.Unrecorded = now, hex.EncodeToString(mark), request, true
+	e.Redeemed, e.Redemption, e.Request, e.Unrecorded = now, hex.EncodeToString(id), request, true
 	e.Version = cmp.Or(e.Version, version)
 	if err := c.put(ctx, at, e); err != nil {
 		c.unconfirmed.Add(at.digest, redemption{e.Redemption, sealed})
@@ -141,7 +141,7 @@ func (c *Codes) find(ctx context.Context, at location, request string) (e *entry
 		return e, true, nil // a request is repeated only if it was not answered
 	case !e.Redeemed.IsZero():
 		failed, ok := c.unconfirmed.Get(at.digest)
-		if !ok || failed.mark != e.Redemption {
+		if !ok || failed.id != e.Redemption {
 			e.Sealed = nil
 			return e, false, ErrReused
 		}

@@ -48,8 +48,8 @@ func progressOf(k *keyring.Key, uid string) (s progress) {
 	if k == nil {
 		return s
 	}
-	m, marked := k.FindJob(uid)
-	if !marked {
+	m, applied := k.FindJob(uid)
+	if !applied {
 		return s
 	}
 	for i := range k.Versions {

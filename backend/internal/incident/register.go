@@ -96,7 +96,7 @@ func (r *Register) Open(ctx context.Context, i Incident, targets []Target) (*Inc
 	if rec.now != nil {
 		return rec.now, ErrExists
 	}
-	err := r.store.MarkIncidents(ctx)
+	err := r.store.FlagIncidents(ctx)
 	if err == nil && len(targets) > 0 {
 		// Written first: without the incident nobody asks for them, see dropOrphans.
 		err = r.parts.In(i.UID).Put(ctx, targetsPart, targetList{Schema: schema, Targets: targets})

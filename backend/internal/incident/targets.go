@@ -71,7 +71,7 @@ func (r *Register) Reported(ctx context.Context, t Target, mode Mode) (*Incident
 	return nil, nil
 }
 
-// ReportedAgain counts one more report for each incident with one of these marks, if it came
+// ReportedAgain counts one more report for each incident with one of these UIDs, if it came
 // from a report and is not closed.
 func (r *Register) ReportedAgain(ctx context.Context, marks map[string]bool) error {
 	if len(marks) == 0 {

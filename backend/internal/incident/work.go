@@ -98,7 +98,7 @@ func (r *Register) do(ctx context.Context, i *Incident, ids []string) (*Work, er
 		case err != nil:
 			return err
 		default:
-			if m, marked := k.FindJob(i.UID); marked {
+			if m, applied := k.FindJob(i.UID); applied {
 				result.Done++
 				result.Versions += m.Retired
 			}

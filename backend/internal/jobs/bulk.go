@@ -332,7 +332,7 @@ func (b *Bulk) doKey(ctx context.Context, job *Job, id string) (changed bool, re
 	if k == nil || !k.Deleted.IsZero() || k.Leased() || k.Disabled || k.Role != job.Role {
 		return false, 0, label, nil
 	}
-	if _, marked := k.FindJob(job.ID); !marked && job.WasPaused && !job.Overrides.CutsOver() && replacedSince(k, job.Started) {
+	if _, applied := k.FindJob(job.ID); !applied && job.WasPaused && !job.Overrides.CutsOver() && replacedSince(k, job.Started) {
 		return false, 0, label, nil
 	}
 	label = k.Name

@@ -15,7 +15,7 @@ import (
 // AppliedJob is what a key remembers of a job or an incident that has changed it. It is committed
 // with the change, so that a job which begins again after a crash changes each key once.
 type AppliedJob struct {
-	// ID is the id of the job, or the mark of the incident.
+	// ID is the id of the job, or the UID of the incident.
 	ID string `json:"id"`
 	// Retired is the number of versions that the job has ended at once, or that the incident is
 	// about.
@@ -47,7 +47,7 @@ type AppliedJob struct {
 // Affects reports whether the incident is about v. Commit 433cc90 has stored that only in v.
 func (m *AppliedJob) Affects(v *Version) bool {
 	if len(m.Versions) == 0 && m.Needs == 0 {
-		return v.Incident == m.ID && v.Number != m.Version // the successor has the mark, too
+		return v.Incident == m.ID && v.Number != m.Version // the successor has the UID, too
 	}
 	return slices.Contains(m.Versions, v.Number)
 }
@@ -71,7 +71,7 @@ func (k *Key) WithJob(m AppliedJob, over func(job string) bool) *Key {
 	return n
 }
 
-// WithTold returns a copy of k that remembers in the mark of an incident who has told the client of a
+// WithTold returns a copy of k that remembers in the AppliedJob of an incident who has told the client of a
 // version, and when. It returns k itself if the incident has not changed the key.
 func (k *Key) WithTold(incident string, version int, by string, at time.Time) *Key {
 	i := slices.IndexFunc(k.Jobs, func(m AppliedJob) bool { return m.ID == incident })
@@ -88,7 +88,7 @@ func (k *Key) WithTold(incident string, version int, by string, at time.Time) *K
 // is not the job that it is doing. So each entry has both, and a job that was begun by one version
 // is finished by the other.
 
-// lastBulkJob returns the id of the last bulk job in Jobs, or "". The mark of an incident has a
+// lastBulkJob returns the id of the last bulk job in Jobs, or "". The UID of an incident has a
 // dot in it.
 func (k *Key) lastBulkJob() string {
 	for _, m := range slices.Backward(k.Jobs) {

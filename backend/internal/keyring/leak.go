@@ -14,7 +14,7 @@ import (
 
 // Leak says which versions of a key have leaked, and what is to be done about them.
 type Leak struct {
-	// Incident is the mark of the incident. It is stored in the versions that end, and in the
+	// Incident is the UID of the incident. It is stored in the versions that end, and in the
 	// successor.
 	Incident string
 	// Versions are the numbers of the versions that leaked. Nil means all that were accepted, or
@@ -30,7 +30,7 @@ type Leak struct {
 	// successor also if an earlier leak has left it without an active version.
 	Named bool
 	// Complete says that the incident has already been through all its keys. A key without its
-	// mark was then made or restored later, even if a clock that was set back gave it an
+	// UID was then made or restored later, even if a clock that was set back gave it an
 	// earlier time, and none of its versions ends.
 	Complete bool
 	// Overlap is how long the leaked versions are still accepted, 0 for not at all. Scopes, if
@@ -49,7 +49,7 @@ type Leak struct {
 // one that a holder has got for one of them, in use or not. Some may have ended before. Whatever ends,
 // shows or protects the versions of a leak asks this function.
 func (k *Key) Leaked(l Leak, now time.Time) []int {
-	if _, marked := k.FindJob(l.Incident); l.Complete && !marked {
+	if _, applied := k.FindJob(l.Incident); l.Complete && !applied {
 		return nil
 	}
 	since := l.Since

@@ -85,7 +85,7 @@ type Version struct {
 
 	// ForfeitedTime is when the version was ended for good although it could still be restored.
 	ForfeitedTime time.Time `json:"forfeited_time,omitzero"`
-	// Incident is the mark of the incident that ended the version, or that made it as the
+	// Incident is the UID of the incident that ended the version, or that made it as the
 	// successor of a leaked one.
 	Incident string `json:"incident,omitempty"`
 	// EndsCompromised is set on a leaked version that is still accepted for an overlap. However

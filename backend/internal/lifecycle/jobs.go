@@ -22,8 +22,8 @@ import (
 // this key cannot be rotated now.
 func (kp *Keeper) RotateForJob(ctx context.Context, id, job string, cause keyring.Cause, overrides RotateOverrides) (done bool, retired int, err error) {
 	_, _, _, err = kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
-		if m, marked := k.FindJob(job); marked || k.Leased() || k.ClosedBy(now, r.Policy()) != nil {
-			done, retired = marked, m.Retired
+		if m, applied := k.FindJob(job); applied || k.Leased() || k.ClosedBy(now, r.Policy()) != nil {
+			done, retired = applied, m.Retired
 			return k, nil
 		}
 		cause.Now = now
@@ -52,7 +52,7 @@ func (kp *Keeper) RotateForJob(ctx context.Context, id, job string, cause keyrin
 
 // EndLeaked ends the leaked versions of a key, once for each incident however often it is
 // called. If replace is set and the client loses its key, the same commit makes a successor,
-// unless nobody could read that. It returns the key afterwards, which has the mark of the incident
+// unless nobody could read that. It returns the key afterwards, which has the UID of the incident
 // if that is about any of its versions. The error is ErrNoKey, or a failure of storage.
 func (kp *Keeper) EndLeaked(ctx context.Context, id string, leak keyring.Leak, replace bool, cause keyring.Cause) (*keyring.Key, error) {
 	_, after, _, err := kp.Update(ctx, id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {

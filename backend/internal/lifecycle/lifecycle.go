@@ -57,7 +57,7 @@ type Keeper struct {
 	Outbox   Outbox
 	// JobOver reports whether a job or an incident that has marked keys is over, so that they can
 	// forget it. It touches no storage, and locks no key.
-	JobOver func(mark string) bool
+	JobOver func(job string) bool
 
 	// copyFails is set while events cannot be copied to the outbox.
 	copyFails atomic.Bool

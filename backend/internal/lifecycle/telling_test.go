@@ -33,7 +33,7 @@ type outbox struct {
 // tellTo makes o the outbox of w, as if there were a webhook.
 func (w *world) tellTo(o *outbox) {
 	w.t.Helper()
-	if err := w.keeper.Store.MarkHooks(w.t.Context()); err != nil {
+	if err := w.keeper.Store.FlagHooks(w.t.Context()); err != nil {
 		w.t.Fatal(err)
 	}
 	w.keeper.Outbox = o

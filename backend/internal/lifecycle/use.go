@@ -21,7 +21,7 @@ func (kp *Keeper) NoteRead(ctx context.Context, id string, version int) error {
 	}))
 }
 
-// NoteTold records in the mark of an incident that a person has told the client of a version. by is
+// NoteTold records in the AppliedJob of an incident that a person has told the client of a version. by is
 // empty and at is zero if that is not known.
 func (kp *Keeper) NoteTold(ctx context.Context, id, incident string, version int, by string, at time.Time) error {
 	return unlessGone(kp.Annotate(ctx, id, func(k *keyring.Key, _ *role.Role, _ time.Time) (*keyring.Key, error) {

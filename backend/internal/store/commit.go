@@ -13,7 +13,7 @@ import (
 // putIndex writes the entries that lead to a new key: each imported digest, a member and a name.
 func (s *Store) putIndex(ctx context.Context, k *keyring.Key) error {
 	if k.Imported {
-		if err := s.markImports(ctx); err != nil {
+		if err := s.flagImports(ctx); err != nil {
 			return err
 		}
 		for i := range k.Versions {

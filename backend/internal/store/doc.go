@@ -29,7 +29,7 @@
 //	evidence/<time>-<id>-<n>     pages of evidence, by the first line on each
 //	incident/<id>                incidents that are not closed
 //	incidentclosed/<id>          closed incidents
-//	incidentpart/<mark>/<part>   the keys that incidents name, which are too many for their entries
+//	incidentpart/<uid>/<part>    the keys that incidents name, which are too many for their entries
 //
 // # Order of writes
 //

@@ -175,10 +175,10 @@ func (d *dueIndex) count(ctx context.Context, minute int64) error {
 		return err
 	}
 	h.mu.Lock()
-	marked := h.stored&bitOf(minute) != 0
+	hasEntries := h.stored&bitOf(minute) != 0
 	h.mu.Unlock()
 	n := 0
-	if marked {
+	if hasEntries {
 		ids, err := d.storage.List(ctx, dueMinutePrefix(minute))
 		if err != nil {
 			return fmt.Errorf("count a minute of the due index: %w", err)

@@ -55,15 +55,15 @@ func (s *Store) DueIn(ctx context.Context, minute int64) ([]string, error) {
 		return nil, nil
 	}
 	h.mu.Lock()
-	marked := !h.loaded || (h.todo|h.listed)&bitOf(minute) != 0
-	if marked && h.loaded {
+	due := !h.loaded || (h.todo|h.listed)&bitOf(minute) != 0
+	if due && h.loaded {
 		// An entry that is indexed from now on may be missing in the list. Its mark is set in
 		// todo, so that MinuteDone does not remove it.
 		h.listed |= bitOf(minute)
 		h.todo &^= bitOf(minute)
 	}
 	h.mu.Unlock()
-	if !marked {
+	if !due {
 		return nil, nil
 	}
 	return s.list(ctx, dueMinutePrefix(minute))

@@ -101,7 +101,7 @@ func (s *Store) ExpectImport(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	defer cancel()
-	if err := s.markImports(ctx); err != nil { // from now on no verifier gets the marks
+	if err := s.flagImports(ctx); err != nil { // from now on no verifier gets the marks
 		return 0, err
 	}
 	return max(0, time.Duration(s.marks.lentUntil.Load())-s.clock.Elapsed()), nil

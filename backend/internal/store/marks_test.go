@@ -228,7 +228,7 @@ func TestAChangeOfTheMountKeepsWhatAnotherNodeWrote(t *testing.T) {
 		t.Fatal(err)
 	}
 	other.store.Invalidate("mount/state")
-	if err := other.store.MarkHooks(t.Context()); err != nil {
+	if err := other.store.FlagHooks(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if state := w.stored("mount/state"); !strings.Contains(state, `"has_imports":true`) || !strings.Contains(state, `"has_hooks":true`) {

@@ -38,7 +38,7 @@ type mountState struct {
 	// EvidenceSince is the time from which on the evidence of ended versions is complete.
 	EvidenceSince time.Time `json:"evidence_since,omitzero"`
 	// MarkedIDs is set if all ids of keys have marks; see MadeUp. If marks are ever
-	// computed in another way, this field and charge.Marks need new JSON names, or existing
+	// computed in another way, this field and fenceEntry.Marks need new JSON names, or existing
 	// keys are refused. marked_ids and marks are taken: under these names, a mark had one
 	// character.
 	MarkedIDs bool `json:"ids_have_marks,omitempty"`
@@ -120,9 +120,9 @@ func (s *Store) freshMount(ctx context.Context) (mountState, error) {
 	return fresh, nil
 }
 
-// markImports must be called before the first import. If the import then fails, the flag
+// flagImports must be called before the first import. If the import then fails, the flag
 // stays set, which does no harm.
-func (s *Store) markImports(ctx context.Context) error {
+func (s *Store) flagImports(ctx context.Context) error {
 	return s.setFlag(ctx, func(m *mountState) *bool { return &m.HasImports })
 }
 
@@ -134,8 +134,8 @@ func (s *Store) HasHooks() bool {
 	return s.mount.HasHooks
 }
 
-// MarkHooks must be called before the first webhook is stored.
-func (s *Store) MarkHooks(ctx context.Context) error {
+// FlagHooks must be called before the first webhook is stored.
+func (s *Store) FlagHooks(ctx context.Context) error {
 	return s.setFlag(ctx, func(m *mountState) *bool { return &m.HasHooks })
 }
 
@@ -147,8 +147,8 @@ func (s *Store) HasClaims() bool {
 	return s.mount.HasHooks || s.mount.HasHandovers
 }
 
-// MarkHandovers must be called before the first hand-over code is stored.
-func (s *Store) MarkHandovers(ctx context.Context) error {
+// FlagHandovers must be called before the first hand-over code is stored.
+func (s *Store) FlagHandovers(ctx context.Context) error {
 	return s.setFlag(ctx, func(m *mountState) *bool { return &m.HasHandovers })
 }
 
@@ -160,8 +160,8 @@ func (s *Store) HasIncidents() bool {
 	return s.mount.HasIncidents
 }
 
-// MarkIncidents must be called before the first incident is stored.
-func (s *Store) MarkIncidents(ctx context.Context) error {
+// FlagIncidents must be called before the first incident is stored.
+func (s *Store) FlagIncidents(ctx context.Context) error {
 	return s.setFlag(ctx, func(m *mountState) *bool { return &m.HasIncidents })
 }
 

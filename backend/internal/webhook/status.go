@@ -137,8 +137,8 @@ func (d *Deliverer) Test(ctx context.Context, name string) (Attempt, error) {
 	if h == nil {
 		return Attempt{}, ErrNoHook
 	}
-	mark := make([]byte, 12)
-	if _, err := io.ReadFull(d.rand, mark); err != nil {
+	id := make([]byte, 12)
+	if _, err := io.ReadFull(d.rand, id); err != nil {
 		return Attempt{}, fmt.Errorf("test webhook %q: %w", name, err)
 	}
 	now := d.clock.Now().UTC().Truncate(time.Second)
@@ -150,7 +150,7 @@ func (d *Deliverer) Test(ctx context.Context, name string) (Attempt, error) {
 	if err != nil {
 		return Attempt{}, err
 	}
-	a := d.sender.send(ctx, h, "test_"+hex.EncodeToString(mark), typeTest, body)
+	a := d.sender.send(ctx, h, "test_"+hex.EncodeToString(id), typeTest, body)
 	if q := d.queue(name); q != nil {
 		q.logAttempt(a)
 		if a.Delivered() {

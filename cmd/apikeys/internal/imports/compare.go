@@ -19,8 +19,8 @@ import (
 // comparison is what a comparison of all rows has found: which rows share a name or a key,
 // and how dates are written.
 type comparison struct {
-	// shared has the rows with the same mark, for each mark that several rows have.
-	shared map[mark][]int
+	// shared has the rows with the same hash, for each hash that several rows have.
+	shared map[hash][]int
 	keys   keyCells
 	// orders has the order of dates in each column with dates.
 	orders map[string]DateOrder
@@ -30,52 +30,52 @@ type comparison struct {
 	hashed, plain bool
 }
 
-// mark is the beginning of the hash of a name or a key.
-type mark uint64
+// hash is the beginning of the hash of a name or a key.
+type hash uint64
 
 const (
-	// maxSieve bounds the set of bits in which compare stores the marks that it has seen,
+	// maxSieve bounds the set of bits in which compare stores the hashes that it has seen,
 	// in words. That is 32 MB, however long a file is.
 	maxSieve = 4 << 20
-	// maxTwins bounds the rows that are remembered for a mark. maxNamed bounds those that a
+	// maxTwins bounds the rows that are remembered for a hash. maxNamed bounds those that a
 	// text names.
 	maxTwins, maxNamed = 7, 5
 )
 
-// nameMark returns the mark of a key's name. As in the engine, names that differ only in case are
+// nameHash returns the hash of a key's name. As in the engine, names that differ only in case are
 // two.
-func nameMark(name string) mark { return markOf("name " + name) }
+func nameHash(name string) hash { return hashOf("name " + name) }
 
-// caseMark returns the mark that names share if they differ only in case.
-func caseMark(name string) mark { return markOf("case " + strings.ToLower(name)) }
+// caseHash returns the hash that names share if they differ only in case.
+func caseHash(name string) hash { return hashOf("case " + strings.ToLower(name)) }
 
-// rowMark returns the mark of all cells of a row.
-func rowMark(cells map[string]string) mark {
+// rowHash returns the hash of all cells of a row.
+func rowHash(cells map[string]string) hash {
 	var b strings.Builder
 	for _, field := range slices.Sorted(maps.Keys(cells)) {
 		if field != cellNumber { // it may count the rows
 			_, _ = fmt.Fprintf(&b, "%q=%q ", field, strings.TrimSpace(cells[field]))
 		}
 	}
-	return markOf("row " + b.String())
+	return hashOf("row " + b.String())
 }
 
-func markOf(text string) mark {
+func hashOf(text string) hash {
 	sum := sha256.Sum256([]byte(text))
-	return mark(binary.BigEndian.Uint64(sum[:]))
+	return hash(binary.BigEndian.Uint64(sum[:]))
 }
 
-// keyMarks returns the marks of all keys in a row, which may have digests instead of keys.
-func keyMarks(cells map[string]string) (marks []mark) {
+// keyHashes returns the hashes of all keys in a row, which may have digests instead of keys.
+func keyHashes(cells map[string]string) (hashes []hash) {
 	digest := func(text string) {
 		if d, err := token.ParseDigest(text); err == nil {
-			marks = append(marks, mark(binary.BigEndian.Uint64(d[:])))
+			hashes = append(hashes, hash(binary.BigEndian.Uint64(d[:])))
 		}
 	}
 	plain := func(text string) {
 		if text = token.Unwrap(text); NotKey(text) == "" { // many rows may share a text that is no key, such as n/a
 			d := token.Sum(text)
-			marks = append(marks, mark(binary.BigEndian.Uint64(d[:])))
+			hashes = append(hashes, hash(binary.BigEndian.Uint64(d[:])))
 		}
 	}
 	each := plain
@@ -88,20 +88,20 @@ func keyMarks(cells map[string]string) (marks []mark) {
 	for _, text := range secondKeys(cells[FieldSecond]) {
 		each(text)
 	}
-	return marks
+	return hashes
 }
 
-// compare reads all rows once to find marks that may occur twice. If there are any, it
+// compare reads all rows once to find hashes that may occur twice. If there are any, it
 // reads the rows again to find out where. So its memory does not grow with the file.
 func (f *File) compare() error {
-	c := &comparison{shared: map[mark][]int{}, orders: map[string]DateOrder{}, states: map[string]bool{}}
+	c := &comparison{shared: map[hash][]int{}, orders: map[string]DateOrder{}, states: map[string]bool{}}
 	size, err := f.in.Seek(0, io.SeekEnd)
 	if err != nil {
 		return err
 	}
-	seen := make(markSet, min(size/64+1, maxSieve)) // one bit for each byte of the file, and so many bits for each row
+	seen := make(hashSet, min(size/64+1, maxSieve)) // one bit for each byte of the file, and so many bits for each row
 	err = f.each(func(r record) {
-		for _, m := range marksOf(r) {
+		for _, m := range hashesOf(r) {
 			if !seen.add(m) {
 				c.shared[m] = nil // perhaps in several rows
 			}
@@ -110,7 +110,7 @@ func (f *File) compare() error {
 	})
 	if err == nil && len(c.shared) > 0 {
 		err = f.each(func(r record) {
-			for _, m := range marksOf(r) {
+			for _, m := range hashesOf(r) {
 				if rows, suspect := c.shared[m]; suspect && len(rows) < maxTwins && !slices.Contains(rows, r.line) {
 					c.shared[m] = append(rows, r.line)
 				}
@@ -121,12 +121,12 @@ func (f *File) compare() error {
 	return err
 }
 
-// markSet is a set of marks. It may take a new mark for a known one, never the reverse.
-type markSet []uint64
+// hashSet is a set of hashes. It may take a new hash for a known one, never the reverse.
+type hashSet []uint64
 
 // add adds m, and reports whether it is new.
-func (s markSet) add(m mark) bool {
-	word, bit := &s[m/64%mark(len(s))], uint64(1)<<(m%64)
+func (s hashSet) add(m hash) bool {
+	word, bit := &s[m/64%hash(len(s))], uint64(1)<<(m%64)
 	known := *word&bit != 0
 	*word |= bit
 	return !known
@@ -183,20 +183,20 @@ func (f *File) each(look func(record)) error {
 
 func isForeign(r rune) bool { return r >= utf8.RuneSelf }
 
-// marksOf returns the marks of a row.
-func marksOf(r record) []mark {
+// hashesOf returns the hashes of a row.
+func hashesOf(r record) []hash {
 	if r.fault != "" {
 		return nil
 	}
-	marks := append(keyMarks(r.cells), rowMark(r.cells))
+	hashes := append(keyHashes(r.cells), rowHash(r.cells))
 	if name := keyNameOf(r); name != "" {
-		marks = append(marks, nameMark(name), caseMark(name))
+		hashes = append(hashes, nameHash(name), caseHash(name))
 	}
-	return marks
+	return hashes
 }
 
-// twins returns the other rows with the same mark.
-func (c *comparison) twins(m mark, line int) (others []int) {
+// twins returns the other rows with the same hash.
+func (c *comparison) twins(m hash, line int) (others []int) {
 	for _, other := range c.shared[m] {
 		if other != line {
 			others = append(others, other)

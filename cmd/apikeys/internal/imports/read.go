@@ -290,12 +290,12 @@ func nameIn(r record) string {
 // rows with the same name or key.
 func (f *File) shared(r record, name string) (repeats int, fault string) {
 	unit := strings.ToLower(f.Unit)
-	same := f.known.twins(rowMark(r.cells), r.line)
-	others := func(m mark) []int {
+	same := f.known.twins(rowHash(r.cells), r.line)
+	others := func(m hash) []int {
 		return slices.DeleteFunc(f.known.twins(m, r.line), func(line int) bool { return slices.Contains(same, line) })
 	}
-	named := others(nameMark(name))
-	for _, m := range keyMarks(r.cells) {
+	named := others(nameHash(name))
+	for _, m := range keyHashes(r.cells) {
 		keyed := others(m)
 		if len(keyed) == 0 {
 			continue
@@ -308,7 +308,7 @@ func (f *File) shared(r record, name string) (repeats int, fault string) {
 	if len(named) > 0 {
 		return 0, fmt.Sprintf("the name comes to %s, as in %s: change it, or put the second key of one customer in a column second_key", name, rowsText(unit, named))
 	}
-	if alike := others(caseMark(name)); len(alike) > 0 && alike[0] < r.line {
+	if alike := others(caseHash(name)); len(alike) > 0 && alike[0] < r.line {
 		return 0, fmt.Sprintf("the name comes to %s, which differs only in case from that in %s, so that commands would confuse them: change it",
 			name, rowsText(unit, alike[:1]))
 	}
