@@ -128,7 +128,7 @@ func (c Channel) Unchanged(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	what := change{name, c.role}
-	if _, doubtful := f.uncertainWrites[what]; !doubtful {
+	if _, uncertain := f.uncertainWrites[what]; !uncertain {
 		return
 	}
 	delete(f.uncertainWrites, what)

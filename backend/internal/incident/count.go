@@ -13,7 +13,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 )
 
-// Count counts the keys about which storage has left doubts. With all set, it also counts those of
+// Count counts the keys whose last write is uncertain. With all set, it also counts those of
 // which this process knows nothing since it has started, and names further clients who wait once most of
 // those that the incident has named do not wait any more. It is no error if the incident is closed
 // or cannot be read.
@@ -28,9 +28,9 @@ func (r *Register) Count(ctx context.Context, id string, all bool) error {
 	all = all || i.AsOf.IsZero() && i.Role == "" // a person waits, and there are few keys
 	r.live.mu.Lock()
 	t := r.live.of(i.UID)
-	doubts, complete, at := slices.Collect(maps.Keys(t.uncertain)), t.complete, t.cursor
+	uncertain, complete, at := slices.Collect(maps.Keys(t.uncertain)), t.complete, t.cursor
 	r.live.mu.Unlock()
-	for _, keyID := range doubts {
+	for _, keyID := range uncertain {
 		if err := r.countKey(ctx, i.UID, keyID); err != nil {
 			return err
 		}
@@ -79,9 +79,9 @@ func (r *Register) countKey(ctx context.Context, uid, keyID string) error {
 	r.live.mu.Lock()
 	defer r.live.mu.Unlock()
 	t := r.live.of(uid)
-	before, doubted := t.uncertain[keyID]
+	before, wasUncertain := t.uncertain[keyID]
 	after := progressOf(k, uid)
-	if !doubted && t.has(keyID) {
+	if !wasUncertain && t.has(keyID) {
 		if damaged {
 			return nil
 		}

@@ -329,8 +329,8 @@ func (r *Records) Committed(prev, next *keyring.Key, err error) {
 		if t == nil || !t.has(next.ID) {
 			continue // a job, or a closed incident, or the key will be counted
 		}
-		before, doubted := t.uncertain[next.ID]
-		if !doubted {
+		before, wasUncertain := t.uncertain[next.ID]
+		if !wasUncertain {
 			before = progressOf(prev, m.ID)
 		}
 		if err != nil {
