@@ -65,7 +65,7 @@ func (e *keyEnd) change(k *keyring.Key) error {
 		return badInput("expire_time must be a time as in RFC 3339, such as 2027-01-31T00:00:00Z, or empty for none: "+
 			"a duration counts from the creation of the key, and %q exists", k.Name)
 	}
-	k.ExpireTime, k.ExpiryTold = e.at, time.Time{}
+	k.ExpireTime, k.ExpiryWarned = e.at, time.Time{}
 	return nil
 }
 

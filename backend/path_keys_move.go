@@ -82,9 +82,9 @@ func (c *call) move(ctx context.Context, k *keyring.Key, from, to *role.Role, no
 	if len(to.BoundCIDRs) > 0 && !sameSet(from.BoundCIDRs, to.BoundCIDRs) {
 		c.warn(fmt.Sprintf("role %q has other bound_cidrs: the key is now refused outside of %s", to.Name, namesText(to.BoundCIDRs)))
 	}
-	if told := from.LongestRefresh(now); told > to.LongestRefresh(now) && told > to.OverlapPeriod {
+	if refresh := from.LongestRefresh(now); refresh > to.LongestRefresh(now) && refresh > to.OverlapPeriod {
 		c.warn(fmt.Sprintf("clients may not read the key again until %s, and role %q has an overlap_period of %s: before then, rotate it only with a longer one",
-			clock.Stamp(now.Add(told)), to.Name, to.OverlapPeriod))
+			clock.Stamp(now.Add(refresh)), to.Name, to.OverlapPeriod))
 	}
 	active, ok := k.Active()
 	if !ok {

@@ -102,7 +102,7 @@ func (c *call) warnShortOverlap(m *lifecycle.Result) {
 		return
 	}
 	left := previous.AcceptedUntil.Sub(previous.SupersededTime)
-	if told := m.Role.LongestRefresh(previous.SupersededTime); left < told {
-		c.warn(soonRefused(fmt.Sprintf("version %d is", previous.Number), left.Round(time.Second), told))
+	if refresh := m.Role.LongestRefresh(previous.SupersededTime); left < refresh {
+		c.warn(soonRefused(fmt.Sprintf("version %d is", previous.Number), left.Round(time.Second), refresh))
 	}
 }

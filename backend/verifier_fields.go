@@ -17,9 +17,9 @@ const (
 
 	// clockFormat is RFC 3339 with milliseconds. Verifiers set their clocks by it.
 	clockFormat = "2006-01-02T15:04:05.000Z07:00"
-	// maxToldSkew is the largest skew of a verifier's clock that a request can give, in
+	// maxReportedSkew is the largest skew of a verifier's clock that a request can give, in
 	// milliseconds: a hundred years.
-	maxToldSkew = 100 * 366 * 24 * 3600 * 1000
+	maxReportedSkew = 100 * 366 * 24 * 3600 * 1000
 )
 
 // positionFields are the fields in every answer to a verifier.
@@ -46,8 +46,8 @@ func (c *call) position() (feed.Position, error) {
 		return p, badInput("seq must be the seq of an answer, from 0")
 	}
 	p.Seq = uint64(seq)
-	if skew, _ := c.in.Raw[fieldSkew].(int64); skew > maxToldSkew || skew < -maxToldSkew {
-		return p, badInput("skew must be milliseconds, between -%d and %d", maxToldSkew, maxToldSkew)
+	if skew, _ := c.in.Raw[fieldSkew].(int64); skew > maxReportedSkew || skew < -maxReportedSkew {
+		return p, badInput("skew must be milliseconds, between -%d and %d", maxReportedSkew, maxReportedSkew)
 	}
 	return p, nil
 }

@@ -81,7 +81,7 @@ type Source struct {
 // entry is the state of a key while it is the current one.
 type entry struct {
 	secret   string
-	told     atomic.Pointer[Key] // the secret with its version and id, which relabel may change
+	labelled atomic.Pointer[Key] // the secret with its version and id, which relabel may change
 	replaced chan struct{}       // closed when there is another key
 	worked   atomic.Bool         // whether a server has accepted it
 	queued   atomic.Bool         // whether it was given to confirmAll
@@ -91,11 +91,11 @@ type entry struct {
 
 func newEntry(k Key) *entry {
 	e := &entry{secret: k.secret, replaced: make(chan struct{})}
-	e.told.Store(&k)
+	e.labelled.Store(&k)
 	return e
 }
 
-func (e *entry) key() Key { return *e.told.Load() }
+func (e *entry) key() Key { return *e.labelled.Load() }
 
 type change struct{ old, next Key }
 
@@ -242,7 +242,7 @@ func (s *Source) replace(k Key) (was Key, isNew bool) {
 func (s *Source) relabel(e *entry, k Key) {
 	known := e.key()
 	k.version, k.id = cmp.Or(k.version, known.version), cmp.Or(k.id, known.id)
-	e.told.Store(&k)
+	e.labelled.Store(&k)
 	if k.version != known.version {
 		e.queued.Store(false)
 		s.queue(e)

@@ -63,7 +63,7 @@ type cacheFile struct {
 	queue []change
 	// since is when the oldest answer of the feed came that is not written yet, or 0.
 	since mono
-	// written is the place up to which the file has all changes. It is nil if Vault need not know what
+	// written is the position up to which the file has all changes. It is nil if Vault need not know what
 	// the file has. progress gets a value each time it changes.
 	written  *feedPosition
 	progress chan struct{}
@@ -146,27 +146,27 @@ func (c *cacheFile) shut() {
 	c.turn++
 }
 
-// confirmed returns the place in the feed that Vault is told: that of f, or an earlier one if the file
+// confirmed returns the position in the feed that Vault is told: that of f, or an earlier one if the file
 // does not have all changes yet.
 func (c *cacheFile) confirmed(f *feedState) feedPosition {
-	told := feedPosition{f.epoch, f.seq}
+	position := feedPosition{f.epoch, f.seq}
 	if c == nil {
-		return told
+		return position
 	}
 	timer := time.NewTimer(resetPatience)
 	defer timer.Stop()
 	for late := false; ; {
 		c.mu.Lock()
 		written := c.written
-		if written != nil && *written != told && (late || c.since > 0 && c.v.now()-c.since > mono(diskPatience)) {
+		if written != nil && *written != position && (late || c.since > 0 && c.v.now()-c.since > mono(diskPatience)) {
 			c.leave()
 			written = nil
 		}
 		c.mu.Unlock()
 		if written == nil {
-			return told
+			return position
 		}
-		if written.Epoch == told.Epoch {
+		if written.Epoch == position.Epoch {
 			return *written
 		}
 		select { // with the former epoch, each answer would be another reset

@@ -20,10 +20,10 @@ const (
 
 // The reasons for ErrUnavailable.
 var (
-	errLimited  = fmt.Errorf("%w: too many keys that are not cached", ErrUnavailable)
-	errNoAnswer = fmt.Errorf("%w: the engine does not answer", ErrUnavailable)
-	errNotTold  = fmt.Errorf("%w: the engine could not look the key up", ErrUnavailable)
-	errClosed   = fmt.Errorf("%w: the verifier is closed", ErrUnavailable)
+	errLimited     = fmt.Errorf("%w: too many keys that are not cached", ErrUnavailable)
+	errNoAnswer    = fmt.Errorf("%w: the engine does not answer", ErrUnavailable)
+	errNotLookedUp = fmt.Errorf("%w: the engine could not look the key up", ErrUnavailable)
+	errClosed      = fmt.Errorf("%w: the verifier is closed", ErrUnavailable)
 )
 
 // send sends lookups until there is no question left.
@@ -150,14 +150,14 @@ func (v *Verifier) askFor(part []*pendingLookup) error {
 	if facts := (mountFacts{noImports: answer.NoImports, fromMemory: answer.FromMemory && !v.noMemory.Load()}); *v.mount.Load() != facts {
 		v.mount.Store(&facts)
 	}
-	told, err := v.takeIn(&answer, sent)
+	got, err := v.takeIn(&answer, sent)
 	if err != nil {
 		return err
 	}
 	for _, f := range part {
 		f.clock = vaultClock{read: answer.Now.UnixNano(), sent: sent, received: received}
-		f.seq, f.generation, f.noImports = answer.Seq, told.generation, answer.NoImports
-		told.fill(f)
+		f.seq, f.generation, f.noImports = answer.Seq, got.generation, answer.NoImports
+		got.fill(f)
 	}
 	return nil
 }

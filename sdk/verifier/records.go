@@ -27,27 +27,27 @@ func (v *Verifier) takeIn(a *LookupAnswer, sent mono) (*answered, error) {
 	if a.Epoch == "" || len(a.Epoch) > maxEpoch || a.Now.Before(firstNano) || a.Now.After(lastNano) {
 		return nil, errBadAnswer
 	}
-	told := &answered{
+	got := &answered{
 		records:  make(map[keyID]*record.Record, len(a.Records)),
 		byDigest: map[token.Digest]*record.Record{},
 		missing:  make(map[string]struct{}, len(a.Missing)),
 		outdated: map[keyID]bool{},
 	}
 	for _, m := range a.Missing {
-		told.missing[m] = struct{}{}
+		got.missing[m] = struct{}{}
 	}
 	for _, r := range a.Records {
 		if err := checkRecord(r); err != nil {
 			return nil, err
 		}
 		id, _ := parseID(r.KeyID)
-		if told.records[id] != nil {
+		if got.records[id] != nil {
 			return nil, fmt.Errorf("%w: a key twice", errBadAnswer)
 		}
-		told.records[id] = r
+		got.records[id] = r
 		for i := range r.Versions {
 			if version := &r.Versions[i]; version.Imported && !version.Digest.IsZero() {
-				told.byDigest[version.Digest] = r
+				got.byDigest[version.Digest] = r
 			}
 		}
 	}
@@ -55,29 +55,29 @@ func (v *Verifier) takeIn(a *LookupAnswer, sent mono) (*answered, error) {
 	v.records.Lock()
 	f := v.current()
 	if f.generation > 0 && a.Epoch == f.epoch {
-		told.generation = f.generation
+		got.generation = f.generation
 	}
 	outdated := func(id keyID) {
-		if told.generation > 0 && v.changes.changedAfter(id, a.Seq) {
-			told.outdated[id] = true
+		if got.generation > 0 && v.changes.changedAfter(id, a.Seq) {
+			got.outdated[id] = true
 		}
 	}
-	for id, r := range told.records {
+	for id, r := range got.records {
 		v.checkMark(id)
-		v.keep(f, id, r, told.generation, a.Seq, sent)
+		v.keep(f, id, r, got.generation, a.Seq, sent)
 		outdated(id)
 	}
-	for m := range told.missing {
+	for m := range got.missing {
 		if id, ok := parseID(m); ok {
 			v.drop(id, a)
 			outdated(id)
 		}
 	}
 	v.records.Unlock()
-	if told.generation == 0 {
+	if got.generation == 0 {
 		v.pollNow() // the feed has not told of this epoch yet
 	}
-	return told, nil
+	return got, nil
 }
 
 var errBadRecord = errors.New("a record that contradicts itself")

@@ -135,13 +135,13 @@ func (v *Verifier) verifyExactly(ctx context.Context, apiKey string, check Check
 			}
 			return result, nil
 		}
-		if reason = err; !errors.Is(err, errNotTold) {
+		if reason = err; !errors.Is(err, errNotLookedUp) {
 			break
 		}
 	}
 	// Some records are accepted only since Vault has failed to answer.
 	if cached = v.cache.find(id); cached != nil {
-		if result, ok := v.fromCache(cached, &p, v.now(), !errors.Is(reason, errNotTold)); ok {
+		if result, ok := v.fromCache(cached, &p, v.now(), !errors.Is(reason, errNotLookedUp)); ok {
 			p.paid.refund()
 			return result, nil
 		}
@@ -204,7 +204,7 @@ func (v *Verifier) askAndJudge(ctx context.Context, p *presented, cached *entry,
 		}
 		switch f.outcome {
 		case unanswered:
-			return Result{}, errNotTold
+			return Result{}, errNotLookedUp
 		case missing:
 		case found:
 			if version := f.record.Find(p.digest); version != nil {
@@ -237,7 +237,7 @@ func (v *Verifier) askAndJudge(ctx context.Context, p *presented, cached *entry,
 	}
 	switch f.outcome {
 	case unanswered:
-		return Result{}, errNotTold
+		return Result{}, errNotLookedUp
 	case missing:
 		if imported {
 			v.aliases.remove(p.digest)
@@ -287,7 +287,7 @@ func (v *Verifier) judge(ctx context.Context, f *pendingLookup, version *record.
 		}
 		early = f.record.Judge(vaultTime(f.clock.earliest(v.now())), version, p.query)
 		if early.Code == record.CodeValid {
-			return Result{}, errNotTold
+			return Result{}, errNotLookedUp
 		}
 	}
 	v.stats.code(early.Code)

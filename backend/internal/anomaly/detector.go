@@ -36,8 +36,8 @@ type shard struct {
 	mu    sync.Mutex
 	wrong *simplelru.LRU[string, *wrong]
 	ended *simplelru.LRU[string, *ended]
-	// told has the cool-downs of findings about the networks and the rate of a key.
-	told *simplelru.LRU[string, *[causes]time.Duration]
+	// coolDowns has the cool-downs of findings about the networks and the rate of a key.
+	coolDowns *simplelru.LRU[string, *[causes]time.Duration]
 	// slots is the number of slots in ended.
 	slots int
 }
@@ -52,7 +52,7 @@ func newDetector(now time.Time, keys int) *Detector {
 		s := &d.shards[i]
 		s.wrong = lrucache.Unlocked[string, *wrong](keys, nil)
 		s.ended = lrucache.Unlocked(keys, func(_ string, e *ended) { s.slots -= len(e.slots) })
-		s.told = lrucache.Unlocked[string, *[causes]time.Duration](keys, nil)
+		s.coolDowns = lrucache.Unlocked[string, *[causes]time.Duration](keys, nil)
 	}
 	return d
 }
@@ -76,7 +76,7 @@ func (d *Detector) Retract(f *Finding) {
 		w.pace = pace{}
 	}
 	if f.Kind == UnseenSource || f.Kind == OldVersionElsewhere || f.Kind == UnusualRate {
-		s.told.Remove(f.KeyID)
+		s.coolDowns.Remove(f.KeyID)
 	}
 }
 
@@ -100,10 +100,10 @@ func (d *Detector) report(f *Finding, about cause) bool {
 	t := d.since(f.Time)
 	s := d.lock(f.KeyID)
 	defer s.mu.Unlock()
-	next, known := s.told.Get(f.KeyID)
+	next, known := s.coolDowns.Get(f.KeyID)
 	if !known {
 		next = &[causes]time.Duration{t, t, t, t, t}
-		s.told.Add(strings.Clone(f.KeyID), next)
+		s.coolDowns.Add(strings.Clone(f.KeyID), next)
 	}
 	if wait := next[about] - t; wait > 0 && wait <= coolDown { // after a longer one, the wall clock was set back
 		return false

@@ -17,7 +17,7 @@ func (d *Detector) Forget(keyID string) {
 	defer s.mu.Unlock()
 	s.wrong.Remove(keyID)
 	s.ended.Remove(keyID)
-	s.told.Remove(keyID)
+	s.coolDowns.Remove(keyID)
 }
 
 // Memory has the size of what a Detector holds.
@@ -42,7 +42,7 @@ func (d *Detector) Memory() Memory {
 		s.mu.Lock()
 		m.WrongKeys += s.wrong.Len()
 		m.EndedKeys += s.ended.Len()
-		m.ToldKeys += s.told.Len()
+		m.ToldKeys += s.coolDowns.Len()
 		slots += s.slots
 		s.mu.Unlock()
 	}

@@ -79,9 +79,9 @@ func (v *Version) heldOpen() bool { return strings.HasPrefix(v.Reason, notDraine
 func (k *Key) NextDue(now time.Time, p Policy, drained Drained) time.Time {
 	now = k.Now(now)
 	var due clock.Soonest
-	told, next := k.expirySteps(now)
-	if due.Add(next); !k.ExpiryTold.Equal(told) {
-		due.Add(told)
+	warning, next := k.expirySteps(now)
+	if due.Add(next); !k.ExpiryWarned.Equal(warning) {
+		due.Add(warning)
 	}
 	_, hasActive := k.Active()
 	for i := range k.Versions {

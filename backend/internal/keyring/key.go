@@ -52,11 +52,11 @@ type Key struct {
 	CreatedBy   string `json:"created_by,omitempty"`
 	CreatedByID string `json:"created_by_id,omitempty"`
 	// ExpireTime is when the key as a whole expires, zero for never. It ends no version: see
-	// Closed. ExpiryTold is the last time at which this end was told: ExpireTime itself if
+	// Closed. ExpiryWarned is the last time at which this end was told: ExpireTime itself if
 	// key.expired was recorded, and earlier for key.expiring.
-	ExpireTime time.Time `json:"expire_time,omitzero"`
-	ExpiryTold time.Time `json:"expiry_told,omitzero"`
-	Lease      *Lease    `json:"lease,omitempty"`
+	ExpireTime   time.Time `json:"expire_time,omitzero"`
+	ExpiryWarned time.Time `json:"expiry_told,omitzero"`
+	Lease        *Lease    `json:"lease,omitempty"`
 
 	// Versions are in ascending order of their numbers.
 	Versions []Version `json:"versions,omitempty"`

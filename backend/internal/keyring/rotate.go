@@ -47,7 +47,7 @@ func Create(k Key, c Cause, p Policy, m Material, secondary ...Material) *Key {
 	k.Recorded = c.Now
 	k.LastRotation = c.Now
 	if !k.ExpiredAt(c.Now) {
-		k.ExpiryTold, _ = k.expirySteps(c.Now) // whoever makes a key for a day needs no warning
+		k.ExpiryWarned, _ = k.expirySteps(c.Now) // whoever makes a key for a day needs no warning
 	}
 	n := &k
 	n.Record(c, EventKeyCreated, 0, "")

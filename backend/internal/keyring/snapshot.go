@@ -317,7 +317,7 @@ func (m *merge) settings() {
 	}
 	set(fmt.Sprintf("enabled=%t", !e.Disabled), k.Disabled == e.Disabled, e.Disabled, func() { k.Disabled = e.Disabled })
 	set("expire_time", k.ExpireTime.Equal(e.ExpireTime), k.ExpireTime.IsZero() || clock.NoLater(k.ExpireTime, e.ExpireTime).Before(k.ExpireTime),
-		func() { k.ExpireTime, k.ExpiryTold = e.ExpireTime, e.ExpiryTold })
+		func() { k.ExpireTime, k.ExpiryWarned = e.ExpireTime, e.ExpiryWarned })
 	set("bound_cidrs", slices.Equal(k.BoundCIDRs, e.BoundCIDRs), !cidr.Covers(e.BoundCIDRs, k.BoundCIDRs), func() { k.BoundCIDRs = e.BoundCIDRs })
 	set("role="+e.Role, k.Role == e.Role, true, func() { k.Role = e.Role })
 	set("custom_metadata", maps.Equal(k.CustomMetadata, e.CustomMetadata), false, func() { k.CustomMetadata = e.CustomMetadata })

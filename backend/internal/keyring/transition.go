@@ -88,10 +88,10 @@ func (k *Key) beginTransition(c Cause) (n *Key, at Cause, changed bool) {
 // the last one. It reports whether it has recorded any.
 func (k *Key) recordExpiry(c Cause) bool {
 	last, _ := k.expirySteps(c.Now)
-	if last.IsZero() || k.ExpiryTold.Equal(last) {
+	if last.IsZero() || k.ExpiryWarned.Equal(last) {
 		return false
 	}
-	k.ExpiryTold = last
+	k.ExpiryWarned = last
 	if k.ExpiredAt(c.Now) {
 		k.Record(c, EventKeyExpired, 0, "expire_time was "+clock.Stamp(k.ExpireTime))
 	} else {

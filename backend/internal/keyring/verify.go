@@ -35,8 +35,8 @@ func (k *Key) Verify(now time.Time, limits Limits, q record.Query) record.Verdic
 		return record.Verdict{Code: record.CodeNotFound}
 	}
 	r := k.header(limits)
-	told := v.record(r.Scopes, limits)
-	return r.Judge(now, &told, q)
+	described := v.record(r.Scopes, limits)
+	return r.Judge(now, &described, q)
 }
 
 // Holds reports whether a version has this digest. It compares all of them, each in constant
@@ -78,18 +78,18 @@ func (k *Key) header(limits Limits) record.Record {
 // record returns the version as it stands in the VerifierRecord. granted are the scopes of the
 // key.
 func (v *Version) record(granted []string, limits Limits) record.Version {
-	told := record.Version{
+	described := record.Version{
 		Number: v.Number, Digest: v.Digest, Imported: v.Imported, Life: v.life(), SupersededBy: v.SupersededBy,
 	}
 	if v.OverlapScopes != nil {
 		granted = record.Intersect(granted, v.OverlapScopes)
-		told.Scopes = &granted
+		described.Scopes = &granted
 	}
 	if limits.OverlapScopes != nil && v.State == StateRetiring {
 		late := record.Intersect(granted, limits.OverlapScopes)
-		told.LateScopes = &late
+		described.LateScopes = &late
 	}
-	return told
+	return described
 }
 
 func containsDigest(digests []token.Digest, d token.Digest) bool {

@@ -17,9 +17,9 @@ func (r *Role) Adopt(k *keyring.Key, former *Role, now time.Time) {
 		return // it needs a version, whatever the schedule
 	}
 	k.RotateAt = time.Time{}
-	told := former.LongestRefresh(now)
-	awake, next := now.Add(told+wakeSlack), r.Schedule().Next(now, k.ID)
-	if told > r.Refresh() && !next.IsZero() && next.Add(r.OverlapPeriod).Before(awake) {
+	refresh := former.LongestRefresh(now)
+	awake, next := now.Add(refresh+wakeSlack), r.Schedule().Next(now, k.ID)
+	if refresh > r.Refresh() && !next.IsZero() && next.Add(r.OverlapPeriod).Before(awake) {
 		k.RotateAt = awake
 	}
 }

@@ -205,12 +205,12 @@ func (r *Role) LongestRefresh(now time.Time) time.Duration {
 // clients to look more often, or if its keys can rotate earlier than clients expect, with an
 // overlap that is over before they wake.
 func (r *Role) InheritRefresh(former *Role, now time.Time) {
-	told := former.LongestRefresh(now)
+	refresh := former.LongestRefresh(now)
 	sooner := former.Schedule() != r.Schedule() || r.ActivationDelay < former.ActivationDelay
-	if told <= r.Refresh() && (told <= r.OverlapPeriod || !sooner) {
+	if refresh <= r.Refresh() && (refresh <= r.OverlapPeriod || !sooner) {
 		return
 	}
-	r.PreviousRefresh, r.PreviousRefreshUntil = told, clock.Later(now.Add(former.Refresh()), former.PreviousRefreshUntil)
+	r.PreviousRefresh, r.PreviousRefreshUntil = refresh, clock.Later(now.Add(former.Refresh()), former.PreviousRefreshUntil)
 }
 
 // RecordChanges records in r, which takes the place of former, which of the fields in Changes differ.

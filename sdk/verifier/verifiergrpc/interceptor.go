@@ -200,9 +200,9 @@ func (g *Guard) check(ctx context.Context, method string) (context.Context, meta
 	header, code := metadata.MD{}, r.Code
 	switch verifierhttp.Status(&r, err) {
 	case http.StatusOK:
-		told := http.Header{}
-		verifierhttp.Announce(told, r.State, r.Version, g.options.DeprecationLink)
-		for name, values := range told {
+		announced := http.Header{}
+		verifierhttp.Announce(announced, r.State, r.Version, g.options.DeprecationLink)
+		for name, values := range announced {
 			header.Append(name, values...)
 		}
 		return context.WithValue(ctx, contextKey{}, r), header, nil

@@ -30,9 +30,9 @@ type Refusals struct {
 // DefaultRealm is the realm of challenges if no other one is given.
 const DefaultRealm = "api"
 
-// maxScopesTold bounds the scopes in a challenge, in bytes. If a header is too long for
+// maxScopesShown bounds the scopes in a challenge, in bytes. If a header is too long for
 // a proxy, the proxy answers that the server has failed.
-const maxScopesTold = 1024
+const maxScopesShown = 1024
 
 // CheckRealm returns an error unless realm can be used in a challenge.
 func CheckRealm(realm string) error {
@@ -143,7 +143,7 @@ func failureOf(r *Refusal) string {
 	switch {
 	case r.Code == record.CodeInsufficientScope:
 		failure := `, error="insufficient_scope", error_description="The API key does not have the scopes that the request needs"`
-		if scopes := strings.Join(r.Scopes, " "); scopes != "" && len(scopes) <= maxScopesTold && isQuotable(scopes) {
+		if scopes := strings.Join(r.Scopes, " "); scopes != "" && len(scopes) <= maxScopesShown && isQuotable(scopes) {
 			failure += `, scope="` + scopes + `"`
 		}
 		return failure

@@ -69,13 +69,13 @@ func (s *healthService) List(context.Context, *healthpb.HealthListRequest) (*hea
 func (s *healthService) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
 	ticker := time.NewTicker(healthInterval)
 	defer ticker.Stop()
-	told := healthpb.HealthCheckResponse_UNKNOWN
+	sent := healthpb.HealthCheckResponse_UNKNOWN
 	for {
-		if state, _ := s.state(r.GetService()); state != told {
+		if state, _ := s.state(r.GetService()); state != sent {
 			if err := stream.Send(&healthpb.HealthCheckResponse{Status: state}); err != nil {
 				return err
 			}
-			told = state
+			sent = state
 		}
 		select {
 		case <-stream.Context().Done():

@@ -86,17 +86,17 @@ func (p *policy) ask(r *http.Request) (authRequest, decision) {
 		return authRequest{client: peer}, decision{reason: ReasonUntrusted}
 	}
 	q := authRequest{headers: r.Header, client: p.Proxies.client(peer, r.Header[fieldFor])}
-	var told [3]string
+	var original [3]string
 	for i, field := range [...]string{fieldMethod, fieldURI, fieldHost} {
 		values := r.Header[field]
 		if len(values) > 1 || len(values) == 0 && field != fieldHost {
 			return q, decision{reason: ReasonNotTold}
 		}
 		if len(values) == 1 {
-			told[i] = values[0]
+			original[i] = values[0]
 		}
 	}
-	q.method, q.uri, q.host = told[0], told[1], told[2]
+	q.method, q.uri, q.host = original[0], original[1], original[2]
 	return q, decision{}
 }
 

@@ -26,7 +26,7 @@ type rollover struct {
 	// over time, also from before a version was made the current one again.
 	versions []engine.Version
 	past     map[int][]picture.Change
-	told     string // the essence of the last Change that was reported
+	reported string // the essence of the last Change that was reported
 }
 
 // board holds what is known about the rollovers that are watched. It reads only the first ones in the
@@ -128,8 +128,8 @@ func (b *board) note(name string, state *engine.Rollover, versions []engine.Vers
 		r.past[v.Number] = remember(r.past[v.Number], engine.PastOf(v, versions), b.now())
 	}
 	change := r.change(b.now())
-	if told := change.essence(); told != r.told {
-		r.told = told
+	if reported := change.essence(); reported != r.reported {
+		r.reported = reported
 		b.changes = append(b.changes, change)
 	}
 	if state == nil && len(b.asked) == 0 {

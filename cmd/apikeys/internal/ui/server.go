@@ -177,12 +177,12 @@ func (s *server) view(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	encoder := json.NewEncoder(w)
-	told := s.now()
+	sent := s.now()
 	q.progress = func(text string) {
-		if s.now().Sub(told) < progressAfter {
+		if s.now().Sub(sent) < progressAfter {
 			return
 		}
-		told = s.now()
+		sent = s.now()
 		next := line{Progress: text}
 		if q.first != nil {
 			next.HTML, _ = s.markup(part{q.Page, q.first})
