@@ -151,7 +151,7 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 	keeper := &lifecycle.Keeper{
 		Store: s, Clock: b.clock, Rand: b.rand, Uses: uses, Logger: logger,
 		Observers: []lifecycle.Observer{
-			{Amend: watch.Amend, Due: rollover.Due}, {Before: ended.NoteEnded}, {After: incidents.Committed}, {After: b.metrics.Committed}, {After: box.Committed},
+			{Amend: watch.Amend, Due: rollover.Due}, {Before: ended.KeepEnded}, {After: incidents.Committed}, {After: b.metrics.Committed}, {After: box.Committed},
 		},
 		Unqueued: worker.NewQueue[string](workers.events, lifecycle.MaxUnqueuedKeys), Outbox: box,
 		JobOver: func(job string) bool {

@@ -81,7 +81,7 @@ func (b *Backend) findByID(ctx context.Context, c *call, id string, digest token
 	if k != nil && k.Deleted.IsZero() && !c.silent {
 		now := b.clock.Now()
 		c.useEvents.wrongSecret(now, k.ID)
-		c.noteRefused(k, refusals.Refusal{Code: record.CodeNotFound, Count: 1, Last: now})
+		c.rememberRefusal(k, refusals.Refusal{Code: record.CodeNotFound, Count: 1, Last: now})
 	}
 	if !imports {
 		return nil, record.CodeNotFound, nil

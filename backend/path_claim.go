@@ -88,8 +88,8 @@ func (b *Backend) claim(ctx context.Context, c *call) (*logical.Response, error)
 	case errors.Is(err, claim.ErrReused):
 		// Once for each code, so that whoever has a used one cannot fill the history.
 		one := grant.EventID + " " + grant.Hook
-		if noted, _ := c.reusedClaims.ContainsOrAdd(one, struct{}{}); !noted {
-			if c.noteClaim(ctx, grant, keyring.EventClaimReused) != nil {
+		if known, _ := c.reusedClaims.ContainsOrAdd(one, struct{}{}); !known {
+			if c.addClaimEvent(ctx, grant, keyring.EventClaimReused) != nil {
 				c.reusedClaims.Remove(one) // the next use tries again
 			}
 		}
@@ -99,7 +99,7 @@ func (b *Backend) claim(ctx context.Context, c *call) (*logical.Response, error)
 	case err != nil:
 		return nil, err
 	}
-	err = c.noteClaim(ctx, grant, keyring.EventClaimRedeemed)
+	err = c.addClaimEvent(ctx, grant, keyring.EventClaimRedeemed)
 	if err == nil {
 		err = c.claims.Recorded(ctx, code)
 	}
@@ -151,9 +151,9 @@ func (b *Backend) claimed(ctx context.Context, c *call, grant claim.Grant) (map[
 	return data, nil
 }
 
-// noteClaim adds to the history of a key what was done with a code, unless it is there. By then
-// the code is used up. So the client must get its key even if noteClaim fails.
-func (e *engine) noteClaim(ctx context.Context, grant claim.Grant, event keyring.EventType) error {
+// addClaimEvent adds to the history of a key what was done with a code, unless it is there. By then
+// the code is used up. So the client must get its key even if addClaimEvent fails.
+func (e *engine) addClaimEvent(ctx context.Context, grant claim.Grant, event keyring.EventType) error {
 	detail := "delivered by webhook " + grant.Hook + " as message " + webhook.MessageID(grant.EventID)
 	if grant.Hook == "" {
 		detail = "by hand-over " + grant.EventID
@@ -164,7 +164,7 @@ func (e *engine) noteClaim(ctx context.Context, grant claim.Grant, event keyring
 		}
 		k.Record(cause, event, grant.Version, detail)
 		if event == keyring.EventClaimRedeemed {
-			k.NoteRead(grant.Version, cause.Now)
+			k.SetFirstRead(grant.Version, cause.Now)
 		}
 		return true
 	})

@@ -123,9 +123,9 @@ func (c *call) refer(i *incident.Incident) {
 	}
 }
 
-// noteChange adds a line about a change to the timeline, and takes over the reference. If Vault
+// addToTimeline adds a line about a change to the timeline, and takes over the reference. If Vault
 // repeats the request, the incident does not change again.
-func (c *call) noteChange(i *incident.Incident, cause keyring.Cause, text string) {
+func (c *call) addToTimeline(i *incident.Incident, cause keyring.Cause, text string) {
 	c.refer(i)
 	i.Request = c.req.ID
 	i.Timeline.Add(c.store.Now(), cause.Actor, text)
@@ -137,7 +137,7 @@ func (c *call) pauseIncident(ctx context.Context, id string, cause keyring.Cause
 			return badInput("the work of incident %q is not under way: it is %s", id, state)
 		}
 		i.Paused = true
-		c.noteChange(i, cause, withReason("paused the work", cause.Reason))
+		c.addToTimeline(i, cause, withReason("paused the work", cause.Reason))
 		return nil
 	})
 }
@@ -157,7 +157,7 @@ func (c *call) resumeIncident(ctx context.Context, id string, cause keyring.Caus
 		default:
 			return badInput("incident %q has nothing to resume: it is %s", id, state)
 		}
-		c.noteChange(i, cause, withReason(text, cause.Reason))
+		c.addToTimeline(i, cause, withReason(text, cause.Reason))
 		return nil
 	})
 }
@@ -192,14 +192,14 @@ func (c *call) noteIncident(ctx context.Context, i *incident.Incident, cause key
 			told[k.ID] = active.Number
 		}
 		for id, version := range told {
-			if err := c.keeper.NoteTold(ctx, id, i.UID, version, cause.Actor, c.store.Now()); err != nil {
+			if err := c.keeper.SetTold(ctx, id, i.UID, version, cause.Actor, c.store.Now()); err != nil {
 				return nil, err
 			}
 		}
 		text = withReason("told "+namesText(names), cause.Reason)
 	}
 	return c.incidents.Change(ctx, i.ID, func(i *incident.Incident) error {
-		c.noteChange(i, cause, text)
+		c.addToTimeline(i, cause, text)
 		return nil
 	})
 }
@@ -235,7 +235,7 @@ func (c *call) closeIncident(ctx context.Context, i *incident.Incident, cause ke
 		if len(i.Waived) > 0 {
 			text = "closed without " + strings.Join(left, ", ")
 		}
-		c.noteChange(i, cause, withReason(text, cause.Reason))
+		c.addToTimeline(i, cause, withReason(text, cause.Reason))
 		return nil
 	})
 }

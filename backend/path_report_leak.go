@@ -246,7 +246,7 @@ func (c *call) unanswered(ctx context.Context, k *keyring.Key, reported []int, m
 		again[v.Incident] = true
 		if v.AcceptedAt(now) {
 			text := fmt.Sprintf("version %d of %s was reported as leaked while it is still accepted", number, k.NameOrID())
-			if err := c.incidents.NoteReport(ctx, v.Incident, actorReport, text); err != nil {
+			if err := c.incidents.AddReport(ctx, v.Incident, actorReport, text); err != nil {
 				return nil, err
 			}
 		}

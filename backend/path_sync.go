@@ -82,7 +82,7 @@ func (b *Backend) sync(ctx context.Context, c *call) (*logical.Response, error) 
 	now := b.clock.Now()
 	delta := c.store.Feed().Since(after)
 	if name != "" {
-		c.noteVerifier(ctx, verifiers.Run{ID: c.verifierID(name), Boot: c.text(fieldBoot)}, after, now)
+		c.rememberVerifier(ctx, verifiers.Run{ID: c.verifierID(name), Boot: c.text(fieldBoot)}, after, now)
 	} else if !delta.Reset { // after a reset it accepts only what it looks up, and lookup notes that
 		if c.reports.HeardUnnamed(c.caller(), now) {
 			c.saveVerifiers(ctx)
@@ -108,8 +108,8 @@ func (b *Backend) sync(ctx context.Context, c *call) (*logical.Response, error) 
 	return &logical.Response{Data: data}, nil
 }
 
-// noteVerifier records what a verifier says about itself when it asks sync.
-func (c *call) noteVerifier(ctx context.Context, at verifiers.Run, position feed.Position, now time.Time) {
+// rememberVerifier records what a verifier says about itself when it asks sync.
+func (c *call) rememberVerifier(ctx context.Context, at verifiers.Run, position feed.Position, now time.Time) {
 	if c.flag(fieldStopped) {
 		c.reports.SignOff(at)
 		c.verifiers.Forget(at)
@@ -119,7 +119,7 @@ func (c *call) noteVerifier(ctx context.Context, at verifiers.Run, position feed
 		c.reports.Replace(verifiers.Run{ID: at.ID, Boot: former}, now)
 	}
 	at, fresh := c.reports.Heard(at, c.duration(fieldMaxStale), now)
-	c.verifiers.Note(verifiers.Poll{
+	c.verifiers.Put(verifiers.Poll{
 		Run: at, Position: position, Skew: time.Duration(c.number64(fieldSkew)) * time.Millisecond,
 		Accepted: c.number64(fieldAccepted), Unknown: c.number64(fieldUnknown),
 	})

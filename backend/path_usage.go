@@ -227,7 +227,7 @@ func (b *Backend) reportUsage(ctx context.Context, c *call) (*logical.Response, 
 				c.useEvents.queueFirstUse(e.key, e.version.Number)
 			}
 			if e.refused > 0 {
-				c.noteRefused(e.key, refusals.Refusal{Code: e.reason(), Version: e.version.Number, Source: e.source, Count: e.refused, Last: e.lastUsed})
+				c.rememberRefusal(e.key, refusals.Refusal{Code: e.reason(), Version: e.version.Number, Source: e.source, Count: e.refused, Last: e.lastUsed})
 			}
 			if code := e.ended(); code != "" {
 				b.count("reported_refusals", e.key.Role, string(code), int(e.refused)) //nolint:gosec // a report cannot hold more

@@ -203,26 +203,26 @@ func presentedIn(in *input) presented {
 // p.invalid. Quotes round the source are removed.
 func (p *presented) read(scopes []string, sourceIP, source string) {
 	if err := role.CheckRequired(fieldScopes, scopes); err != nil {
-		p.note(fieldScopes, badInput("%s", err))
+		p.addInvalid(fieldScopes, badInput("%s", err))
 	} else {
 		p.query.Scopes = scopes
 	}
 	if sourceIP != "" {
 		addr, err := record.ParseAddress(sourceIP)
 		if err != nil {
-			p.note(fieldSourceIP, badInput("source_ip must be one IPv4 or IPv6 address"))
+			p.addInvalid(fieldSourceIP, badInput("source_ip must be one IPv4 or IPv6 address"))
 		}
 		p.query.SourceIP = addr
 	}
 	source = token.Unwrap(source)
 	if err := checkLabel(fieldSource, source); err != nil {
-		p.note(fieldSource, err)
+		p.addInvalid(fieldSource, err)
 	} else {
 		p.source = source
 	}
 }
 
-func (p *presented) note(field string, fault error) {
+func (p *presented) addInvalid(field string, fault error) {
 	p.invalid = append(p.invalid, invalidField{field, fault})
 }
 
@@ -232,7 +232,7 @@ func (p *presented) note(field string, fault error) {
 // fault, and an answer with nothing but the key's name.
 func (b *Backend) verifyOne(ctx context.Context, c *call, p presented) (*verdictAnswer, error) {
 	if p.absent {
-		p.note(fieldAPIKey, errors.New("api_key is required: the key that the request presented"))
+		p.addInvalid(fieldAPIKey, errors.New("api_key is required: the key that the request presented"))
 		return nil, badInput("%s", faultsOf(p.invalid))
 	}
 	k, digest, code, err := b.findPasted(ctx, c, p.apiKey)
@@ -273,7 +273,7 @@ func (c *call) countVerdict(k *keyring.Key, verdict record.Verdict, q record.Que
 		c.firsts = append(c.firsts, first)
 	}
 	if verdict.Code != record.CodeValid {
-		c.noteRefused(k, refusals.Refusal{
+		c.rememberRefusal(k, refusals.Refusal{
 			Code: verdict.Code, Version: verdict.Version, Source: source, SourceIP: q.SourceIP,
 			Scopes: missingScopes(verdict.Scopes, q.Scopes), Count: 1, Last: now,
 		})

@@ -52,9 +52,9 @@ func refusalAnswer(v *refusals.Verdict) response.Refusal {
 	return one
 }
 
-// noteRefused remembers a refusal of k, so that somebody can help the client. It ignores leased
+// rememberRefusal remembers a refusal of k, so that somebody can help the client. It ignores leased
 // keys: their clients get new ones by themselves. And a request to rotate-self or lookup-self is no use.
-func (c *call) noteRefused(k *keyring.Key, one refusals.Refusal) {
+func (c *call) rememberRefusal(k *keyring.Key, one refusals.Refusal) {
 	if k.Leased() || !k.Deleted.IsZero() || c.req.Path == rotateSelfPattern || c.req.Path == lookupSelfPattern {
 		return
 	}

@@ -81,7 +81,7 @@ func (e *engine) endClaims(ctx context.Context) error {
 		return nil
 	}
 	return e.claims.Tick(ctx, func(ctx context.Context, grant claim.Grant) error {
-		return e.noteClaim(ctx, grant, keyring.EventClaimRedeemed)
+		return e.addClaimEvent(ctx, grant, keyring.EventClaimRedeemed)
 	})
 }
 

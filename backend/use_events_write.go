@@ -68,7 +68,7 @@ func (w *historyWriter) run(ctx context.Context) error {
 			} else {
 				w.events.finish(one)
 			}
-			failures.Note(err)
+			failures.Count(err)
 		default:
 			if len(unwritten) == 0 {
 				return failures.First
@@ -76,7 +76,7 @@ func (w *historyWriter) run(ctx context.Context) error {
 			one := useEvent{keyID: unwritten[0].KeyID, version: unwritten[0].Version, kind: sawFirstUse}
 			unwritten = unwritten[1:]
 			if !w.events.waits(one.id()) { // one that is queued has just failed
-				failures.Note(panics.Guard(func() error { return w.writeFirstUse(ctx, one) }))
+				failures.Count(panics.Guard(func() error { return w.writeFirstUse(ctx, one) }))
 			}
 		}
 	}
@@ -91,7 +91,7 @@ func (w *historyWriter) write(ctx context.Context, one useEvent) error {
 	var err error
 	switch one.kind {
 	case sawFirstRead:
-		err = w.keeper.NoteRead(ctx, one.keyID, one.version)
+		err = w.keeper.SetFirstRead(ctx, one.keyID, one.version)
 	case sawStaleUse:
 		err = w.keeper.Emit(ctx, one.keyID, keyring.ActorPeriodic, func(k *keyring.Key, r *role.Role, c keyring.Cause) bool {
 			return r != nil && w.watch.RecordStaleUse(ctx, k, one.version, c)
@@ -161,7 +161,7 @@ func (w *historyWriter) writeFirstUse(ctx context.Context, one useEvent) error {
 
 // recordFirstUse records the first use of a version in k. It reports false if k has it already.
 func (s *useEvent) recordFirstUse(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
-	return k.NoteUse(c, s.version)
+	return k.SetFirstUse(c, s.version)
 }
 
 // recordAnomaly records a finding in k. Where customers replace their own keys, a thief can do so too, and

@@ -141,7 +141,7 @@ func (s *Source) successor(ctx context.Context, refused *entry, at place) *entry
 		case <-ctx.Done():
 			return nil
 		case <-over.C:
-			refused.futile.note(at, time.Now())
+			refused.futile.add(at, time.Now())
 			if landed == nil {
 				return nil
 			}

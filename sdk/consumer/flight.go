@@ -91,7 +91,7 @@ func (s *Source) fly(running chan struct{}, hurried bool) {
 	s.flights.brought = !first || err == nil && !got.Key.IsZero()
 
 	if s.landed(running, got, err, hurried && same) {
-		s.noteFetch(got.Key, first, err)
+		s.logFetch(got.Key, first, err)
 	}
 	if e := s.flights.refused.Load(); e != nil && e == s.current.Load() {
 		s.board(s.after(), true)
@@ -132,9 +132,9 @@ func (s *Source) landed(running chan struct{}, got Fetched, err error, vain bool
 	return news
 }
 
-// noteFetch logs the result of a look that differs from the one before: a new error, or none any
+// logFetch logs the result of a look that differs from the one before: a new error, or none any
 // more. first is set if no look before has brought a key.
-func (s *Source) noteFetch(got Key, first bool, err error) {
+func (s *Source) logFetch(got Key, first bool, err error) {
 	about := []any{"origin", fmt.Sprint(s.origin)}
 	none := s.current.Load() == nil
 	switch {

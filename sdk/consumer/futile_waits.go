@@ -57,7 +57,7 @@ func (f *futileWaits) at(p place, now time.Time) bool {
 
 func (f *futileWaits) slot(p place) *atomic.Uint64 { return &f.good[p%maxGood] }
 
-func (f *futileWaits) note(p place, now time.Time) {
+func (f *futileWaits) add(p place, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.slot(p).CompareAndSwap(uint64(p), 0)

@@ -106,8 +106,8 @@ func newCacheFile(v *Verifier, path string) *cacheFile {
 	return c
 }
 
-// note queues a change. The caller holds v.records if others could note another order.
-func (c *cacheFile) note(n change) {
+// enqueue queues a change. The caller holds v.records if others could queue another order.
+func (c *cacheFile) enqueue(n change) {
 	if c == nil {
 		return
 	}
@@ -242,7 +242,7 @@ func (c *cacheFile) finish(reported bool) {
 		return
 	}
 	if reported {
-		c.note(change{reported: true})
+		c.enqueue(change{reported: true})
 	}
 	c.stop()
 	select {
@@ -466,7 +466,7 @@ func (c *cacheFile) encode(queue []change, runID string) (lines []byte, last *fe
 }
 
 func (c *cacheFile) feedLine(f *feedState, runID string) *feedLine {
-	c.v.noteSuspension()
+	c.v.measureSuspension()
 	now := c.v.now()
 	return &feedLine{
 		Boot: runID, feedPosition: feedPosition{f.epoch, f.seq}, Vault: vaultTime(f.read), Sent: time.Duration(now - f.sent),

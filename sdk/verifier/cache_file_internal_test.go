@@ -13,11 +13,11 @@ func TestOnlyAnswersOfTheFeedHaveToBeWrittenInTime(t *testing.T) {
 	}
 	c := v.file
 	c.open = true
-	c.note(change{entry: &entry{}})
+	c.enqueue(change{entry: &entry{}})
 	if c.confirm(c.turn, feedPosition{"epoch", 1}); c.since != 0 {
 		t.Error("a record alone is late")
 	}
-	c.note(change{feed: &feedState{}})
+	c.enqueue(change{feed: &feedState{}})
 	if c.confirm(c.turn, feedPosition{"epoch", 1}); c.since == 0 {
 		t.Error("an answer of the feed is not")
 	}

@@ -116,5 +116,5 @@ func (v *Verifier) goOnWithout(f *feedState) {
 		alone.lost = true
 		v.feed.Store(&alone)
 	}
-	v.file.note(change{feed: f}) // so that the file shows when the clock goes back
+	v.file.enqueue(change{feed: f}) // so that the file shows when the clock goes back
 }

@@ -28,9 +28,9 @@ func (t tick) start() mono { return mono(t) << tickShift }
 
 func (v *Verifier) now() mono { return mono(time.Since(v.start)) + mono(v.suspended.Load()) }
 
-// noteSuspension adds to the clock for how long the machine was suspended, if the system tells that: the clock of
+// measureSuspension adds to the clock for how long the machine was suspended, if the system tells that: the clock of
 // Go stops meanwhile.
-func (v *Verifier) noteSuspension() {
+func (v *Verifier) measureSuspension() {
 	now := v.machine()
 	if now.Boot == "" || now.Boot != v.made.Boot {
 		return

@@ -145,10 +145,10 @@ func (v *Verifier) poll(ctx context.Context) {
 	}
 	bounded, cancel := context.WithTimeout(ctx, v.config.RequestTimeout)
 	defer cancel()
-	v.noteSuspension()
+	v.measureSuspension()
 	sent := v.now()
 	answer, err := v.engine.Sync(bounded, request)
-	v.noteSuspension() // or the time of the answer would be too early by it
+	v.measureSuspension() // or the time of the answer would be too early by it
 	received, wall := v.now(), v.wall()
 	if err != nil && ctx.Err() == nil && f.generation > 0 {
 		v.goOnWithout(f)
@@ -167,7 +167,7 @@ func (v *Verifier) poll(ctx context.Context) {
 	v.stats.syncs.Add(1)
 	v.apply(f, &answer, sent, received)
 	v.feedWorks()
-	v.noteSkew(wall.Sub(answer.Now.Add((time.Duration(received - sent)) / 2)))
+	v.storeSkew(wall.Sub(answer.Now.Add((time.Duration(received - sent)) / 2)))
 	if former := v.usage.takeEnded(); former != "" {
 		v.signOff(ctx, former)
 	}
@@ -295,7 +295,7 @@ func (v *Verifier) apply(f *feedState, a *SyncAnswer, sent, received mono) {
 		}
 	}
 	state := *next
-	v.file.note(change{feed: &state, runID: v.usage.thisRun.Load().id, reset: reset, changed: a.Changed, roles: a.Roles})
+	v.file.enqueue(change{feed: &state, runID: v.usage.thisRun.Load().id, reset: reset, changed: a.Changed, roles: a.Roles})
 	if v.life.Err() != nil {
 		next.good, next.beforeReset = -1, nil // the verifier was closed during the request
 	}
@@ -370,9 +370,9 @@ func (v *Verifier) feedWorks() {
 	}
 }
 
-// noteSkew stores the skew of the wall clock. It logs once when the skew becomes too
+// storeSkew stores the skew of the wall clock. It logs once when the skew becomes too
 // great, and once when it is small again.
-func (v *Verifier) noteSkew(skew time.Duration) {
+func (v *Verifier) storeSkew(skew time.Duration) {
 	former := time.Duration(v.skew.Swap(int64(skew)))
 	switch was, is := former.Abs() > maxSkew, skew.Abs() > maxSkew; {
 	case is && !was:

@@ -50,7 +50,7 @@ func newSeenNetworks(keys int) *seenNetworks {
 	return &seenNetworks{all: make([]atomic.Uint64, (keys/group+1)*group)}
 }
 
-// find returns the group in which a version and a network are noted, and the value that says so.
+// find returns the group in which a version and a network are seen, and the value that says so.
 func (s *seenNetworks) find(version *record.Version, of record.Network) (some []atomic.Uint64, value uint64) {
 	// The address of a version is enough: if another one gets it within a turn, the next turn
 	// notes the network.
@@ -60,7 +60,7 @@ func (s *seenNetworks) find(version *record.Version, of record.Network) (some []
 	return s.all[first*group:][:group], h<<turnBits | s.turn.Load()%(1<<turnBits)
 }
 
-// has reports whether a version was noted with a network since the last report.
+// has reports whether a version was seen with a network since the last report.
 func (s *seenNetworks) has(version *record.Version, of record.Network) bool {
 	some, value := s.find(version, of)
 	for i := range some {
@@ -93,9 +93,9 @@ func (f *feedState) networkOf(addr netip.Addr) record.Network {
 	return record.NetworkOf(addr)
 }
 
-// noteNetwork adds a network to the next report, unless it is there. The uses that shortcuts have
+// addNetwork adds a network to the next report, unless it is there. The uses that shortcuts have
 // counted for this version will be in the same report.
-func (u *usage) noteNetwork(key *record.Record, version *record.Version, of record.Network) {
+func (u *usage) addNetwork(key *record.Record, version *record.Version, of record.Network) {
 	seen := u.v.shortcuts.networks
 	if seen.has(version, of) {
 		return

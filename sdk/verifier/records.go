@@ -140,7 +140,7 @@ func (v *Verifier) keep(f *feedState, id keyID, r *record.Record, generation uin
 		if former != nil && former.usable(f) && seq <= f.seq { // else the feed may still name the key, with this seq
 			n.same = former
 		}
-		v.file.note(n)
+		v.file.enqueue(n)
 	}
 	v.cache.put(e)
 	if r.Imported {
@@ -202,7 +202,7 @@ func (v *Verifier) drop(id keyID, a *LookupAnswer) {
 
 // forget removes a key of which no version can be accepted from the cache. The caller holds v.records.
 func (v *Verifier) forget(id keyID) {
-	v.file.note(change{gone: id})
+	v.file.enqueue(change{gone: id})
 	v.cache.remove(id)
 }
 

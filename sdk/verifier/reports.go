@@ -51,7 +51,7 @@ func (u *usage) prepare() {
 	u.collect()
 	collected := u.v.now()
 	f, pending := u.takePending()
-	complete := !u.unnoted.Swap(f.clientNetworks == networksOff)
+	complete := !u.networksSkipped.Swap(f.clientNetworks == networksOff)
 	if f.generation == 0 && len(pending) == 0 {
 		return // nothing has happened, and Vault's time is not known
 	}
@@ -76,7 +76,7 @@ func (u *usage) takePending() (*feedState, map[useKey]use) {
 }
 
 // entriesOf returns the entries that report pending, which was collected at collected,
-// with times by the clock of f. complete means that networks were noted all the time.
+// with times by the clock of f. complete means that networks were seen all the time.
 func entriesOf(pending map[useKey]use, f *feedState, collected mono, complete bool) []Use {
 	entries := make([]Use, 0, len(pending))
 	for k, p := range pending {

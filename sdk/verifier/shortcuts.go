@@ -40,7 +40,7 @@ const (
 type shortcuts struct {
 	key tagKey
 	all []shortcut
-	// networks are those that were noted for the next report.
+	// networks are those that were seen for the next report.
 	networks *seenNetworks
 	used     []atomic.Uint64 // a bit for each shortcut that was used since the last collect
 
@@ -110,10 +110,10 @@ func (s *shortcuts) place(t tag, i uint64) uint64 {
 }
 
 // accept looks for a shortcut that accepts the token now. It returns its terms, key and
-// version, and counts the use unless counts is false. noted is true if the last use came
+// version, and counts the use unless counts is false. seen is true if the last use came
 // from the same network, which the next report has. If accept returns nil, the token may
 // still be valid.
-func (s *shortcuts) accept(apiKey string, check *Check, f *feedState, now mono, counts bool) (under *terms, key *record.Record, version *record.Version, noted bool) {
+func (s *shortcuts) accept(apiKey string, check *Check, f *feedState, now mono, counts bool) (under *terms, key *record.Record, version *record.Version, seen bool) {
 	t := s.key.of(apiKey)
 	hash := s.networks.hash(f.networkOf(check.SourceIP))
 	for i := uint64(0); i < places; {
@@ -135,10 +135,10 @@ func (s *shortcuts) accept(apiKey string, check *Check, f *feedState, now mono, 
 			s.used[place/64].Or(1 << (place % 64))
 		}
 		if counts && at.state.CompareAndSwap(state, state+1) || !counts && at.state.Load()&^counted == state&^counted {
-			if noted = until&networkBits == hash; !noted && counts {
+			if seen = until&networkBits == hash; !seen && counts {
 				at.until.CompareAndSwap(until, until&^networkBits|hash)
 			}
-			return terms, key, version, noted
+			return terms, key, version, seen
 		}
 		// The shortcut was used, collected or changed meanwhile: look again.
 	}

@@ -134,7 +134,7 @@ func TestUsesOfAnotherCacheAreAdded(t *testing.T) {
 		v.stop()
 		for _, r := range e.reports {
 			for _, entry := range r.Entries {
-				if !entry.NetworksComplete { // Verify has noted the networks of these clients
+				if !entry.NetworksComplete { // Verify has seen the networks of these clients
 					t.Errorf("the report has %+v", entry)
 				}
 			}

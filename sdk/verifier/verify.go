@@ -48,14 +48,14 @@ func (v *Verifier) byShortcut(apiKey string, check *Check, result *Result) (now 
 		return now, false
 	}
 	own := check.Source == "" || check.Source == v.config.Source
-	under, key, version, noted := v.shortcuts.accept(apiKey, check, f, now, own)
+	under, key, version, seen := v.shortcuts.accept(apiKey, check, f, now, own)
 	switch {
 	case under == nil:
 		return now, false
 	case !own:
 		v.usage.hit(key, version, check.Source, now, f.networkOf(check.SourceIP))
-	case !noted:
-		v.usage.noteNetwork(key, version, f.networkOf(check.SourceIP))
+	case !seen:
+		v.usage.addNetwork(key, version, f.networkOf(check.SourceIP))
 	}
 	// Set one by one: a copy of the whole struct would have to wait for these writes.
 	result.Verdict, result.Code, result.State, result.Scopes = Accepted, record.CodeValid, under.state, under.scopes

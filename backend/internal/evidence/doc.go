@@ -6,7 +6,7 @@
 //
 // # How a line comes about
 //
-// Before a commit that ends a version, [Log.NoteEnded] adds a line to an entry beside the key.
+// Before a commit that ends a version, [Log.KeepEnded] adds a line to an entry beside the key.
 // The commit may still fail, so the line is no proof yet. About once an hour, or when there are
 // many lines, [Log.Tick] compares them with the key as it is stored. If the key still has the
 // version, its end is as the key says; if it was pruned, its end is as the last line says.

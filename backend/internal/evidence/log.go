@@ -56,10 +56,10 @@ func New(s *store.Store, b *usage.Store, c clock.Clock, logger hclog.Logger) *Lo
 	return &Log{store: s, uses: b, clock: c, logger: logger, waiting: map[string]*waiting{}, pages: newPages(s, logger, pageBytes)}
 }
 
-// NoteEnded stores lines for the versions that end by the commit of next in place of prev. The
+// KeepEnded stores lines for the versions that end by the commit of next in place of prev. The
 // caller calls it before that commit, under the lock of the key. If it returns an error, the
 // caller must not commit. If nothing ends, it touches no storage.
-func (l *Log) NoteEnded(ctx context.Context, prev, next *keyring.Key) error {
+func (l *Log) KeepEnded(ctx context.Context, prev, next *keyring.Key) error {
 	if prev == nil || !prev.Deleted.IsZero() {
 		return nil
 	}
@@ -156,7 +156,7 @@ func (l *Log) Open(ctx context.Context) error {
 	if opened {
 		return nil
 	}
-	if err := l.noteGap(ctx); err != nil {
+	if err := l.storeGap(ctx); err != nil {
 		return err
 	}
 	ids, err := l.store.EndedVersions().List(ctx)
@@ -188,9 +188,9 @@ func (l *Log) Open(ctx context.Context) error {
 	return nil
 }
 
-// noteGap notes that evidence is complete only from now on, if an older plugin that kept none
+// storeGap notes that evidence is complete only from now on, if an older plugin that kept none
 // was in charge before.
-func (l *Log) noteGap(ctx context.Context) error {
+func (l *Log) storeGap(ctx context.Context) error {
 	kept, err := l.store.AllKeptEvidence(ctx)
 	if err != nil || kept && !l.store.EvidenceSince().IsZero() {
 		return err

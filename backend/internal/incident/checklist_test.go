@@ -93,7 +93,7 @@ func TestItemsTellWhenTheyPassed(t *testing.T) {
 				t.Errorf("round %d: %s is %s since %s, want %s", round, check.Item, check.State, check.Time, want[check.Item])
 			}
 		}
-		i.notePassed(now, checks)
+		i.stampPassed(now, checks)
 	}
 }
 

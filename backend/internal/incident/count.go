@@ -126,7 +126,7 @@ func (r *Register) takeOver(ctx context.Context, i *Incident, keyID string) erro
 	}
 	if at := m.Place % places / 8; at < len(page.Told) && page.Told[at]&(1<<(m.Place%8)) != 0 {
 		active, _ := k.Active()
-		return r.Keeper.NoteTold(ctx, keyID, i.UID, active.Number, "", time.Time{})
+		return r.Keeper.SetTold(ctx, keyID, i.UID, active.Number, "", time.Time{})
 	}
 	return nil
 }

@@ -148,7 +148,7 @@ func (r *Register) Close(ctx context.Context, id string, change func(*Incident, 
 		now := r.store.Now()
 		next := r.current(rec.now).clone()
 		checks := r.Check(next)
-		next.notePassed(now, checks) // no tick may have come since
+		next.stampPassed(now, checks) // no tick may have come since
 		if err := change(next, checks); err != nil {
 			return err
 		}

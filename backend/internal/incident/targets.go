@@ -88,9 +88,9 @@ func (r *Register) ReportedAgain(ctx context.Context, marks map[string]bool) err
 	return err
 }
 
-// NoteReport adds a line to the timeline of the incident with this UID, unless that came from a report
+// AddReport adds a line to the timeline of the incident with this UID, unless that came from a report
 // and counts them. Anybody can repeat a report, so each text is added once.
-func (r *Register) NoteReport(ctx context.Context, uid, actor, text string) error {
+func (r *Register) AddReport(ctx context.Context, uid, actor, text string) error {
 	_, err := r.Change(ctx, IDOf(uid), func(i *Incident) error {
 		if i.UID != uid || i.Reports > 0 || i.Timeline.Dropped > 0 || slices.ContainsFunc(i.Timeline.Lines, func(l Line) bool { return l.Text == text }) {
 			return ErrNone

@@ -90,7 +90,7 @@ func (r *Register) tickIncident(ctx context.Context, rec *record) error {
 	r.live.endTriedBy(rec.now.UID, now)
 	next := r.current(rec.now).clone()
 	if r.live.complete(next.UID) {
-		next.notePassed(now, r.Check(next))
+		next.stampPassed(now, r.Check(next))
 	}
 	err := r.sendUnqueued(ctx, next)
 	asOf := next.AsOf
@@ -102,8 +102,8 @@ func (r *Register) tickIncident(ctx context.Context, rec *record) error {
 	return err
 }
 
-// notePassed records since when items have passed, and when all of them have.
-func (i *Incident) notePassed(now time.Time, checks []Check) {
+// stampPassed records since when items have passed, and when all of them have.
+func (i *Incident) stampPassed(now time.Time, checks []Check) {
 	if i.Mode == Decide {
 		return
 	}

@@ -77,7 +77,7 @@ func openFixture(t *testing.T, memory *storetest.Memory, c *clock.Manual) *fixtu
 	uses := usage.NewStore(tracker, s.UsagePages(), s.FirstUses(), c, logger)
 	f.keeper = &lifecycle.Keeper{
 		Store: s, Clock: c, Rand: rand.Reader, Uses: uses, Logger: logger,
-		Observers: []lifecycle.Observer{{Before: evidence.New(s, uses, c, logger).NoteEnded}},
+		Observers: []lifecycle.Observer{{Before: evidence.New(s, uses, c, logger).KeepEnded}},
 		Unqueued:  worker.NewQueue[string](worker.New("events", logger), lifecycle.MaxUnqueuedKeys), Outbox: noOutbox{}, JobOver: func(string) bool { return false },
 	}
 	uses.Recover(t.Context())

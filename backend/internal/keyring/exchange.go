@@ -73,7 +73,7 @@ func (k *Key) WithExchange(c Cause, number, got int, from string) *Key {
 	if !knownFrom {
 		to.HandedTo = append(slices.Clone(v.HandedTo), from)
 	}
-	n.NoteRead(got, c.Now)
+	n.SetFirstRead(got, c.Now)
 	n.Record(c, EventKeyExchanged, number, fmt.Sprintf("for version %d, from %s", got, from))
 	return n
 }
@@ -145,9 +145,9 @@ func (v *Version) PromoteTime() time.Time {
 	return v.PromoteAt
 }
 
-// NoteUse records the first use of a version, and reports whether that was new. A version that
-// has awaited it can then become active. NoteUse changes k in place.
-func (k *Key) NoteUse(c Cause, number int) bool {
+// SetFirstUse records the first use of a version, and reports whether that was new. A version that
+// has awaited it can then become active. SetFirstUse changes k in place.
+func (k *Key) SetFirstUse(c Cause, number int) bool {
 	i := k.index(number)
 	if i < 0 || !k.Versions[i].FirstUsedTime.IsZero() {
 		return false

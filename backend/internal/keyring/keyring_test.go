@@ -165,7 +165,7 @@ func (f *fixture) exchange(when time.Duration, number int, from string) change {
 func (f *fixture) use(when time.Duration, number int) change {
 	return func(k *keyring.Key) (*keyring.Key, error) {
 		n := k.Clone()
-		if !n.NoteUse(at(when), number) {
+		if !n.SetFirstUse(at(when), number) {
 			return k, nil
 		}
 		return n, nil

@@ -352,7 +352,7 @@ func (m *machine) use() {
 	}
 	w.used[version] = true
 	m.k = m.k.Clone()
-	m.k.NoteUse(keyring.Cause{Now: t0.Add(m.now())}, version)
+	m.k.SetFirstUse(keyring.Cause{Now: t0.Add(m.now())}, version)
 }
 
 func (m *machine) promote() {

@@ -263,12 +263,12 @@ func (k *Key) WithRead(version int, now time.Time) *Key {
 		return k
 	}
 	n := k.Clone()
-	n.NoteRead(version, k.Now(now))
+	n.SetFirstRead(version, k.Now(now))
 	return n
 }
 
-// NoteRead does what WithRead does, but changes k in place.
-func (k *Key) NoteRead(version int, now time.Time) {
+// SetFirstRead does what WithRead does, but changes k in place.
+func (k *Key) SetFirstRead(version int, now time.Time) {
 	if i := k.index(version); i >= 0 && k.Versions[i].FirstReadTime.IsZero() {
 		k.Versions[i].FirstReadTime = now
 	}

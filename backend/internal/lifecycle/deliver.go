@@ -49,7 +49,7 @@ func (kp *Keeper) CopyEvents(ctx context.Context) error {
 			failed[id] = true
 			kp.Unqueued.PutBack(id)
 		}
-		if failures.Note(err); failures.TooMany() || ctx.Err() != nil {
+		if failures.Count(err); failures.TooMany() || ctx.Err() != nil {
 			break
 		}
 	}

@@ -94,7 +94,7 @@ func (w *world) open() {
 	w.evidence = evidence.New(s, uses, w.clock, logger)
 	w.keeper = &lifecycle.Keeper{
 		Store: s, Clock: w.clock, Rand: w.rand, Uses: uses, Logger: logger,
-		Observers: []lifecycle.Observer{{Amend: (&rollover.Watch{Tracker: w.tracker, Uses: uses, Logger: logger}).Amend, Due: rollover.Due}, {Before: w.evidence.NoteEnded}},
+		Observers: []lifecycle.Observer{{Amend: (&rollover.Watch{Tracker: w.tracker, Uses: uses, Logger: logger}).Amend, Due: rollover.Due}, {Before: w.evidence.KeepEnded}},
 		Unqueued:  worker.NewQueue[string](worker.New("events", logger), lifecycle.MaxUnqueuedKeys), Outbox: &outbox{}, JobOver: func(string) bool { return false },
 	}
 	uses.Recover(w.t.Context())

@@ -14,16 +14,16 @@ import (
 // What clients do with a key is no transition of it. Some of it is recorded in the history of the
 // key.
 
-// NoteRead records when a client was first given a version. It records no event.
-func (kp *Keeper) NoteRead(ctx context.Context, id string, version int) error {
+// SetFirstRead records when a client was first given a version. It records no event.
+func (kp *Keeper) SetFirstRead(ctx context.Context, id string, version int) error {
 	return unlessGone(kp.Annotate(ctx, id, func(k *keyring.Key, _ *role.Role, now time.Time) (*keyring.Key, error) {
 		return k.WithRead(version, now), nil
 	}))
 }
 
-// NoteTold records in the AppliedJob of an incident that a person has told the client of a version. by is
+// SetTold records in the AppliedJob of an incident that a person has told the client of a version. by is
 // empty and at is zero if that is not known.
-func (kp *Keeper) NoteTold(ctx context.Context, id, incident string, version int, by string, at time.Time) error {
+func (kp *Keeper) SetTold(ctx context.Context, id, incident string, version int, by string, at time.Time) error {
 	return unlessGone(kp.Annotate(ctx, id, func(k *keyring.Key, _ *role.Role, _ time.Time) (*keyring.Key, error) {
 		return k.WithTold(incident, version, by, at), nil
 	}))

@@ -32,7 +32,7 @@ func (s *Store) flushPage(ctx context.Context, w *work, now time.Time) (writes i
 	if s.trimmed[w.name] < oldest.Hours {
 		p.Trim(oldest) // as much as a full decoding, so once an hour
 	}
-	p.NoteGap(s.counting.since, now)
+	p.AddGap(s.counting.since, now)
 	removed := removeKeys(p, sources, w.deleted)
 	taken, rest, damaged := s.addCounts(ctx, p, sources, w.dirty, oldest, now)
 	if len(taken) > 0 {

@@ -144,7 +144,7 @@ func (s *Store) checkIdlePage(ctx context.Context, name string, now time.Time) e
 			p = page.New()
 		}
 	}
-	p.NoteGap(s.counting.since, now)
+	p.AddGap(s.counting.since, now)
 	s.checkHour(name, p, now)
 	if errors.Is(err, page.ErrDamaged) {
 		return nil // a flush that needs the page reports it

@@ -32,13 +32,13 @@ func (s *Sheet) Restart(since time.Time) { s.check, s.since = nil, since }
 
 // Add counts n accepted uses from these networks, the last of them at the time at.
 func (s *Sheet) Add(keyID string, at time.Time, n uint64, networks []keyrecord.Network) {
-	s.page.NoteGap(s.since, at)
+	s.page.AddGap(s.since, at)
 	hour := page.HourOf(at)
 	var hours page.Series
 	hours.Add(hour, n, page.KeepHours)
 	var from page.Networks
 	for _, of := range networks {
-		from.Note(of, at)
+		from.Add(of, at)
 	}
 	s.page.Add(keyID, page.Delta{1: {"": page.Addition{Tally: page.Tally{Count: n, Hours: hours, Networks: from}, LastUsed: at}}}, page.OldestAt(at, retention))
 	s.page.At = at.Unix()
@@ -59,6 +59,6 @@ func (s *Sheet) Hour(now time.Time, f func(keyID string, before []uint64, end ti
 	if s.check == nil || s.check.expired(now) {
 		return
 	}
-	s.page.NoteGap(s.since, now)
+	s.page.AddGap(s.since, now)
 	s.check.run(s.page, now, f)
 }

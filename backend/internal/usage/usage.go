@@ -248,10 +248,10 @@ func (s *Source) add(now time.Time, n Counts) {
 	s.unflushed.Stale += n.Stale
 	s.unflushed.Codes.Add(n.Code, n.Refused, now.UnixMilli())
 	for _, of := range n.Networks {
-		s.unflushed.Networks.Note(of, now)
+		s.unflushed.Networks.Add(of, now)
 	}
 	for _, of := range n.RefusedFrom {
-		s.unflushed.RefusedFrom.Note(of, now)
+		s.unflushed.RefusedFrom.Add(of, now)
 	}
 	if n.Accepted > 0 {
 		s.accepted.Add(page.AcceptedAt(now))

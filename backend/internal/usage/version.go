@@ -175,7 +175,7 @@ func (v *Version) LastAccepted() (last time.Time) {
 
 // unknownAt returns the Networks of a use at the time at whose network is unknown.
 func unknownAt(at time.Time) (n Networks) {
-	n.Note(0, at)
+	n.Add(0, at)
 	return n
 }
 

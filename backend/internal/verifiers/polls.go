@@ -57,8 +57,8 @@ type timedPoll struct {
 // NewPolls returns Polls without any verifier.
 func NewPolls(c clock.Clock) *Polls { return &Polls{clock: c, last: map[Run]timedPoll{}} }
 
-// Note remembers a question that was asked just now.
-func (ps *Polls) Note(p Poll) {
+// Put remembers a question that was asked just now.
+func (ps *Polls) Put(p Poll) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	former, known := ps.last[p.Run]

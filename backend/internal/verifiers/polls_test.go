@@ -19,10 +19,10 @@ func TestEachStartOfAVerifierHasItsOwnPolls(t *testing.T) {
 	c := clock.NewManual(start)
 	ps := verifiers.NewPolls(c)
 	first, second, other := from("b|eu", "1"), from("b|eu", "2"), from("a|eu", "1")
-	ps.Note(verifiers.Poll{Run: first, Position: feed.Position{Epoch: "e", Seq: 7}})
-	ps.Note(verifiers.Poll{Run: other})
+	ps.Put(verifiers.Poll{Run: first, Position: feed.Position{Epoch: "e", Seq: 7}})
+	ps.Put(verifiers.Poll{Run: other})
 	c.Advance(time.Second)
-	ps.Note(verifiers.Poll{Run: second, Position: feed.Position{Epoch: "e", Seq: 9}, Skew: time.Second})
+	ps.Put(verifiers.Poll{Run: second, Position: feed.Position{Epoch: "e", Seq: 9}, Skew: time.Second})
 	all := ps.All()
 	if len(all) != 3 || all[first].Position.Seq != 7 || !all[first].LastSeen.Equal(start) || !all[other].LastSeen.Equal(start) {
 		t.Fatalf("%+v", all)
@@ -44,7 +44,7 @@ func TestOldUnknownKeysAreNotNew(t *testing.T) {
 	ps := verifiers.NewPolls(c)
 	edge := from("a|eu", "1")
 	for _, unknown := range []int64{900, 900, 901, 901} {
-		ps.Note(verifiers.Poll{Run: edge, Unknown: unknown})
+		ps.Put(verifiers.Poll{Run: edge, Unknown: unknown})
 		if last := ps.All()[edge].LastUnknown; unknown == 900 && !last.IsZero() || unknown == 901 && !last.Equal(start.Add(2*time.Second)) {
 			t.Errorf("after %d unknown keys, the last one came at %s", unknown, last)
 		}
@@ -59,7 +59,7 @@ func TestAVerifierIsLiveForAMinute(t *testing.T) {
 	c := clock.NewManual(start)
 	ps := verifiers.NewPolls(c)
 	edge := from("a|eu", "1")
-	ps.Note(verifiers.Poll{Run: edge, Position: feed.Position{Epoch: "e", Seq: 5}})
+	ps.Put(verifiers.Poll{Run: edge, Position: feed.Position{Epoch: "e", Seq: 5}})
 	at := func(epoch string, seq uint64) feed.Position { return feed.Position{Epoch: epoch, Seq: seq} }
 	for _, tc := range []struct {
 		p      feed.Position
@@ -91,11 +91,11 @@ func TestOneCallerCannotPushOutTheOthers(t *testing.T) {
 	c := clock.NewManual(start)
 	ps := verifiers.NewPolls(c)
 	for i := range 20 {
-		ps.Note(verifiers.Poll{Run: verifiers.Run{ID: verifiers.ID{Caller: fmt.Sprint("honest", i), Name: "eu"}}})
+		ps.Put(verifiers.Poll{Run: verifiers.Run{ID: verifiers.ID{Caller: fmt.Sprint("honest", i), Name: "eu"}}})
 	}
 	for i := range 5 * verifiers.Max {
 		c.Advance(time.Millisecond)
-		ps.Note(verifiers.Poll{Run: verifiers.Run{ID: verifiers.ID{Caller: "flood", Name: fmt.Sprint(i)}}})
+		ps.Put(verifiers.Poll{Run: verifiers.Run{ID: verifiers.ID{Caller: "flood", Name: fmt.Sprint(i)}}})
 	}
 	honest := 0
 	all := ps.All()

@@ -16,8 +16,8 @@ type Failures struct {
 	row int
 }
 
-// Note records the result of one item, nil if it has succeeded.
-func (f *Failures) Note(err error) {
+// Count records the result of one item, nil if it has succeeded.
+func (f *Failures) Count(err error) {
 	if err == nil {
 		f.row = 0
 		return

@@ -15,7 +15,7 @@ func TestOnlyFailuresInARowAreTooMany(t *testing.T) {
 		err     error
 		tooMany bool
 	}{{nil, false}, {first, false}, {nil, false}, {other, false}, {other, true}, {nil, false}} {
-		if f.Note(c.err); f.TooMany() != c.tooMany {
+		if f.Count(c.err); f.TooMany() != c.tooMany {
 			t.Errorf("after %d items there are too many failures: %v", i+1, f.TooMany())
 		}
 	}

@@ -55,10 +55,10 @@ func (g gaps) within(first, last int64) gaps {
 	return rest
 }
 
-// NoteGap adds the hours in which nobody counted to the gaps of the page: from its last write
+// AddGap adds the hours in which nobody counted to the gaps of the page: from its last write
 // until since, when this process began to count. A clean stop stores all counts, so that a
 // start right after it leaves no gap.
-func (p *Page) NoteGap(since, now time.Time) {
+func (p *Page) AddGap(since, now time.Time) {
 	p.gaps = p.gaps.within(HourOf(now)-1-KeepTotals, HourOf(now))
 	if at := time.Unix(p.At, 0); p.At > 0 && since.Sub(at) > ShortStop {
 		p.gaps = p.gaps.add(gap{HourOf(at), HourOf(since)})

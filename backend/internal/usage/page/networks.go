@@ -39,8 +39,8 @@ type Client struct {
 	First, Last time.Time
 }
 
-// Note adds a use from a network, which is zero if it is unknown.
-func (n *Networks) Note(of record.Network, at time.Time) {
+// Add adds a use from a network, which is zero if it is unknown.
+func (n *Networks) Add(of record.Network, at time.Time) {
 	n.put(network{of, HourOf(at), at.Unix() / 60})
 }
 

@@ -32,7 +32,7 @@ func TestNetworksAreOneString(t *testing.T) {
 			case 2:
 				of = record.NetworkOf(netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 0, byte(random.IntN(4))}))
 			}
-			n.Note(of, start.Add(time.Duration(random.Int64N(int64(400*24*time.Hour)))))
+			n.Add(of, start.Add(time.Duration(random.Int64N(int64(400*24*time.Hour)))))
 		}
 		data, err := json.Marshal(n)
 		if err != nil || n.size() < len(data) && len(n) > 0 {
@@ -59,7 +59,7 @@ func TestNetworksThatAreDroppedAreUnknown(t *testing.T) {
 	hour := func(n int) time.Time { return start.Add(time.Duration(n) * time.Hour) }
 	use := func(p *Page, version int, source string, network, at int) {
 		var n Networks
-		n.Note(net4(network), hour(at))
+		n.Add(net4(network), hour(at))
 		p.Add("k", Delta{version: {source: {Tally: Tally{Count: 1, Networks: n}, LastUsed: hour(at)}}}, OldestAt(hour(at), 168*time.Hour))
 	}
 	of := func(p *Page, version int, source string) Networks {
@@ -127,7 +127,7 @@ func TestNetworksOfOlderPluginsAreUnknown(t *testing.T) {
 	}
 	last := time.UnixMilli(1767574200000)
 	var n Networks
-	n.Note(net4(1), last.Add(time.Hour))
+	n.Add(net4(1), last.Add(time.Hour))
 	p.Add("k", Delta{1: {"c|eu": {Tally: Tally{Count: 1, Networks: n}, LastUsed: last.Add(time.Hour)}}}, Oldest{})
 	k, _ := p.Key("k")
 	if got := k.Versions[1]["c|eu"].AllNetworks(); len(got.Clients()) != 1 || got.CompleteSince(last) || !got.CompleteSince(last.Add(time.Minute)) {

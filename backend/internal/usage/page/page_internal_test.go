@@ -145,7 +145,7 @@ func FuzzPage(f *testing.F) {
 			return
 		}
 		now := Oldest{Hours: 490_900, totals: 490_300}
-		p.NoteGap(time.Unix(491_000*3600, 0), time.Unix(491_000*3600, 0))
+		p.AddGap(time.Unix(491_000*3600, 0), time.Unix(491_000*3600, 0))
 		p.each(func(id string, _ *Key) bool {
 			p.Add(id, Delta{7: {"c|us": Addition{Tally: Tally{Count: 3, Hours: Series{{491_000, 3}}}}}}, now)
 			k := p.keys[id].key

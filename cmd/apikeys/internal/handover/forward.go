@@ -88,14 +88,14 @@ func (f *forwarder) forward(w http.ResponseWriter, r *http.Request, path string,
 		refuse(w, http.StatusServiceUnavailable, "the server is unavailable: try again in a minute")
 		return
 	}
-	f.note(path, status, answer)
+	f.logHandover(path, status, answer)
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_, _ = w.Write(answer) // whoever asked is gone
 }
 
-// note logs that a key was handed over.
-func (f *forwarder) note(path string, status int, answer []byte) {
+// logHandover logs that a key was handed over.
+func (f *forwarder) logHandover(path string, status int, answer []byte) {
 	var made struct {
 		Data struct {
 			KeyID   string `json:"key_id"`

@@ -73,8 +73,8 @@ func (b *board) look(ctx context.Context, room int) error {
 	}); err != nil {
 		return err
 	}
-	for _, note := range notes {
-		note()
+	for _, update := range notes {
+		update()
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return b.known[name] == nil })
 	slices.SortStableFunc(names, func(x, y string) int { return b.known[y].rank() - b.known[x].rank() })
@@ -91,7 +91,7 @@ func (r *rollover) rank() int {
 }
 
 // ask reads the rollover of a key, and its versions. It returns a function that stores the answer.
-func (b *board) ask(ctx context.Context, name string) (note func(), err error) {
+func (b *board) ask(ctx context.Context, name string) (update func(), err error) {
 	r, err := b.engine.Rollover(ctx, name)
 	switch {
 	case engine.IsMissing(err):
@@ -102,18 +102,18 @@ func (b *board) ask(ctx context.Context, name string) (note func(), err error) {
 	k, err := b.engine.Key(ctx, name)
 	switch {
 	case err == nil:
-		return func() { b.note(name, r, k.Versions, false) }, nil
+		return func() { b.update(name, r, k.Versions, false) }, nil
 	case engine.IsMissing(err):
-		return func() { b.note(name, nil, nil, true) }, nil
+		return func() { b.update(name, nil, nil, true) }, nil
 	case engine.IsForbidden(err) && r != nil: // a token that may read only rollovers sees no bars
-		return func() { b.note(name, r, nil, false) }, nil
+		return func() { b.update(name, r, nil, false) }, nil
 	}
 	return nil, err
 }
 
-// note stores what the engine has answered about a key. state is nil if no rollover is under way, and
-// versions is nil if they were not read. If the state of the rollover has changed, note adds a Change.
-func (b *board) note(name string, state *engine.Rollover, versions []engine.Version, deleted bool) {
+// update stores what the engine has answered about a key. state is nil if no rollover is under way, and
+// versions is nil if they were not read. If the state of the rollover has changed, update adds a Change.
+func (b *board) update(name string, state *engine.Rollover, versions []engine.Version, deleted bool) {
 	r := b.known[name]
 	if r == nil {
 		r = &rollover{name: name, past: map[int][]picture.Change{}}
