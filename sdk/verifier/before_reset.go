@@ -25,7 +25,7 @@ func (v *Verifier) keepBeforeReset(f, next *feedState) {
 	if n := len(next.beforeReset); v.followed || n == 0 {
 		v.followed = false
 		if runID := v.usage.leaveRun(); !v.file.hold(runID) {
-			v.left = append(v.left, runID)
+			v.abandoned = append(v.abandoned, runID)
 		}
 	} else { // resets in a row: incidents wait only for the run before them
 		past.good = min(past.good, next.beforeReset[n-1].good)
@@ -62,10 +62,10 @@ func (v *Verifier) outdateBeforeReset(f *feedState, roles []string) {
 	}
 }
 
-// signOffLeft signs off the runs that the verifier has left because of a reset.
-func (v *Verifier) signOffLeft(ctx context.Context) {
-	for _, runID := range v.left {
+// signOffAbandoned signs off the runs that the verifier has left because of a reset.
+func (v *Verifier) signOffAbandoned(ctx context.Context) {
+	for _, runID := range v.abandoned {
 		v.signOff(ctx, runID)
 	}
-	v.left = nil
+	v.abandoned = nil
 }

@@ -12,7 +12,7 @@ import (
 func (v *Verifier) Uncollected() int {
 	v.shortcuts.mu.Lock()
 	defer v.shortcuts.mu.Unlock()
-	return len(v.shortcuts.left)
+	return len(v.shortcuts.displaced)
 }
 
 // SetMachine replaces the clocks of the machine.

@@ -172,7 +172,7 @@ func (v *Verifier) poll(ctx context.Context) {
 		v.signOff(ctx, former)
 	}
 	if len(v.feed.Load().beforeReset) == 0 {
-		v.signOffLeft(ctx)
+		v.signOffAbandoned(ctx)
 	}
 }
 

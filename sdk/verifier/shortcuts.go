@@ -44,10 +44,10 @@ type shortcuts struct {
 	networks *seenNetworks
 	used     []atomic.Uint64 // a bit for each shortcut that was used since the last collect
 
-	mu      sync.Mutex // held to change shortcuts
-	left    []uses     // counted by shortcuts that were removed or replaced
-	maxLeft int        // crowded is signalled once left has this many
-	crowded chan struct{}
+	mu           sync.Mutex // held to change shortcuts
+	displaced    []uses     // counted by shortcuts that were removed or replaced
+	maxDisplaced int        // crowded is signalled once displaced has this many
+	crowded      chan struct{}
 }
 
 // shortcut has everything that decides about one token, in 64 bytes.
@@ -91,11 +91,11 @@ type uses struct {
 
 // newShortcuts allocates places for the tokens of this many keys, and half as many
 // more.
-func newShortcuts(keys, maxLeft int) *shortcuts {
+func newShortcuts(keys, maxDisplaced int) *shortcuts {
 	groups := (keys+keys/2)/group + 1
 	return &shortcuts{
 		key: newTagKey(), all: make([]shortcut, groups*group), used: make([]atomic.Uint64, groups*group/64+1),
-		networks: newSeenNetworks(keys), maxLeft: maxLeft, crowded: make(chan struct{}, 1),
+		networks: newSeenNetworks(keys), maxDisplaced: maxDisplaced, crowded: make(chan struct{}, 1),
 	}
 }
 
@@ -219,13 +219,13 @@ func (s *shortcuts) remove(e *entry) {
 	e.shortcuts = nil
 }
 
-// write changes a shortcut, and moves the uses that it has counted to left. The caller
+// write changes a shortcut, and moves the uses that it has counted to displaced. The caller
 // holds s.mu.
 func (s *shortcuts) write(at *shortcut, change func()) {
 	turn := at.state.Load()&^counted + writing
 	if n := at.state.Swap(turn) & counted; n > 0 {
-		s.left = append(s.left, uses{at.record.Load(), at.version.Load(), n, tick(at.last.Load())})
-		if len(s.left) >= s.maxLeft {
+		s.displaced = append(s.displaced, uses{at.record.Load(), at.version.Load(), n, tick(at.last.Load())})
+		if len(s.displaced) >= s.maxDisplaced {
 			select {
 			case s.crowded <- struct{}{}:
 			default:
@@ -252,10 +252,10 @@ func (s *shortcuts) collect() iter.Seq[[]uses] {
 		// These come last, so that shortcuts that were removed meanwhile are among
 		// them.
 		s.mu.Lock()
-		left := s.left
-		s.left = nil
+		displaced := s.displaced
+		s.displaced = nil
 		s.mu.Unlock()
-		for some := range slices.Chunk(left, 64) {
+		for some := range slices.Chunk(displaced, 64) {
 			if !yield(some) {
 				return
 			}

@@ -271,8 +271,8 @@ func (u *usage) total() total {
 	return total{accepted, accepted - u.fetched, u.unreported, u.lost}
 }
 
-// left returns how many counts are not reported yet, and how many uses they have.
-func (u *usage) left() (kinds int, uses uint64) {
+// outstanding returns how many counts are not reported yet, and how many uses they have.
+func (u *usage) outstanding() (kinds int, uses uint64) {
 	u.collect()
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -56,10 +56,10 @@ type Verifier struct {
 	wrongMarks token.Marks
 
 	// distrust makes the next poll ask for a reset. followed means that Vault may take this run for one that
-	// has followed its changes. left has former runs that are not signed off yet. Only the goroutine that
+	// has followed its changes. abandoned has former runs that are not signed off yet. Only the goroutine that
 	// polls uses them.
 	distrust, followed bool
-	left               []string
+	abandoned          []string
 
 	kick        chan struct{}
 	synced      chan struct{} // closed by firstSync, at the first good answer
@@ -238,7 +238,7 @@ func (v *Verifier) reportLast(ctx context.Context) {
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), v.config.RequestTimeout)
 	defer cancel()
 	if !v.usage.report(last) {
-		kinds, uses := v.usage.left()
+		kinds, uses := v.usage.outstanding()
 		v.log.Warn("not all use could be reported at the end; it is lost, unless Close still reports it", "kinds", kinds, "uses", uses)
 	}
 }
@@ -271,7 +271,7 @@ func (v *Verifier) close(ctx context.Context) error {
 			v.file.finish(all)
 		}
 		if all && runs {
-			v.signOffLeft(ctx)
+			v.signOffAbandoned(ctx)
 			if !v.file.kept() {
 				v.signOff(ctx, v.usage.thisRun.Load().id)
 			}
@@ -293,7 +293,7 @@ func (v *Verifier) close(ctx context.Context) error {
 		default:
 		}
 	}
-	switch _, uses := v.usage.left(); {
+	switch _, uses := v.usage.outstanding(); {
 	case uses == 0:
 		return ctx.Err()
 	case ctx.Err() != nil:

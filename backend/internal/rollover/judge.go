@@ -59,9 +59,9 @@ type Known struct {
 // version from which clients have to move.
 func Judge(k *keyring.Key, use Known, now time.Time) []Judgement {
 	now = k.Now(now)
-	left := oldVersions(k)
-	all := make([]Judgement, 0, len(left))
-	for _, v := range left {
+	old := oldVersions(k)
+	all := make([]Judgement, 0, len(old))
+	for _, v := range old {
 		r := rolloverOf(k, v, use, now)
 		all = append(all, Judgement{Rollover: r, Report: r.Judge(now), Accepted: v.AcceptedAt(now)})
 	}
@@ -98,17 +98,17 @@ func oldVersions(k *keyring.Key) []*keyring.Version {
 	}
 	next, pending := k.Pending()
 	pending = pending && !next.AwaitsUse()
-	var left []*keyring.Version
+	var old []*keyring.Version
 	for i := range k.Versions {
 		v := &k.Versions[i]
 		if v.State == keyring.StateRetiring && !v.AwaitsRotation() || v.LeftBehind() || pending && v.State == keyring.StateActive {
-			left = append(left, v)
+			old = append(old, v)
 		}
 	}
-	if before := len(k.Versions) - 2; len(left) == 0 && before >= 0 {
-		left = append(left, &k.Versions[before])
+	if before := len(k.Versions) - 2; len(old) == 0 && before >= 0 {
+		old = append(old, &k.Versions[before])
 	}
-	return left
+	return old
 }
 
 // successorOf returns the number of the version to which clients of v have to move: the active
