@@ -69,31 +69,31 @@ type memberPage struct {
 func (c *call) membersFrom(ctx context.Context, roles []string, from memberCursor, limit, lists int) (memberPage, error) {
 	var p memberPage
 	start, _ := slices.BinarySearch(roles, from.role)
-	at := from
+	cursor := from
 	for _, role := range roles[start:] {
-		if role != at.role { // also if the role of from was deleted
-			at = memberCursor{role: role}
+		if role != cursor.role { // also if the role of from was deleted
+			cursor = memberCursor{role: role}
 		}
-		for part, err := range c.store.Members(ctx, at.role, at.shard) {
+		for part, err := range c.store.Members(ctx, cursor.role, cursor.shard) {
 			if err != nil {
 				return p, err
 			}
-			if part.Shard != at.shard {
-				at.shard, at.id = part.Shard, ""
+			if part.Shard != cursor.shard {
+				cursor.shard, cursor.id = part.Shard, ""
 			}
 			for _, id := range part.IDs {
-				if id <= at.id {
+				if id <= cursor.id {
 					continue
 				}
 				if len(p.ids) == limit {
-					p.next, p.more = at, true
+					p.next, p.more = cursor, true
 					return p, nil
 				}
-				p.ids, p.cursors = append(p.ids, id), append(p.cursors, at)
-				at.id = id
+				p.ids, p.cursors = append(p.ids, id), append(p.cursors, cursor)
+				cursor.id = id
 			}
 			if p.lists++; p.lists == lists {
-				p.next, p.more = at, true
+				p.next, p.more = cursor, true
 				return p, nil
 			}
 		}

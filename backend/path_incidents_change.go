@@ -175,19 +175,19 @@ func (c *call) noteIncident(ctx context.Context, i *incident.Incident, cause key
 			return nil, badInput("keys must hold between 1 and %d names, got %d", maxItems, len(names))
 		}
 		told := map[string]int{} // the active version by the id of its key
-		for at, name := range names {
+		for index, name := range names {
 			k, err := c.store.KeyByName(ctx, name)
 			if err != nil {
 				return nil, err
 			}
 			if k == nil {
-				return nil, badInput("keys, index %d: there is no key of this name", at)
+				return nil, badInput("keys, index %d: there is no key of this name", index)
 			}
 			active, ok := k.Active()
 			if _, affected := k.FindJob(i.UID); !affected {
-				return nil, badInput("keys, index %d: this key is not affected by incident %q", at, i.ID)
+				return nil, badInput("keys, index %d: this key is not affected by incident %q", index, i.ID)
 			} else if !ok {
-				return nil, badInput("keys, index %d: this key has no active version: rotate it first", at)
+				return nil, badInput("keys, index %d: this key has no active version: rotate it first", index)
 			}
 			told[k.ID] = active.Number
 		}

@@ -212,21 +212,21 @@ func (c *call) targetsNamed(ctx context.Context, i *incident.Incident, names []s
 		return nil, "", badInput("keys must hold between 1 and %d names, got %d", maxItems, len(names))
 	}
 	var targets []incident.Target
-	for at, name := range names {
+	for index, name := range names {
 		k, err := c.store.KeyByName(ctx, name)
 		if id, damaged := store.DamagedKey(err); damaged {
-			c.warn(fmt.Sprintf(damagedKey, fieldKeys, at))
+			c.warn(fmt.Sprintf(damagedKey, fieldKeys, index))
 			targets = append(targets, incident.Target{KeyID: id})
 			continue
 		}
 		if errors.Is(err, store.ErrDamaged) {
-			return nil, "", badInput("keys, index %d: what is stored of this name cannot be read, so open the incident without it", at)
+			return nil, "", badInput("keys, index %d: what is stored of this name cannot be read, so open the incident without it", index)
 		}
 		if err != nil {
 			return nil, "", err
 		}
 		if k == nil { // it may be an API key that was pasted there, so it is not repeated
-			return nil, "", badInput("keys, index %d: there is no key of this name; API keys go into tokens", at)
+			return nil, "", badInput("keys, index %d: there is no key of this name; API keys go into tokens", index)
 		}
 		targets = append(targets, incident.Target{KeyID: k.ID})
 		if v, _ := k.Active(); c.text(fieldMode) != string(incident.Decide) && v.Incident != i.UID {

@@ -38,8 +38,8 @@ func exportFields() fields {
 
 // exportKeys answers what restore needs of named, leased and deleted keys.
 func (b *Backend) exportKeys(ctx context.Context, c *call) (*logical.Response, error) {
-	at := c.store.Feed().Position()
-	export := response.Export{Epoch: at.Epoch, Seq: at.Seq}
+	position := c.store.Feed().Position()
+	export := response.Export{Epoch: position.Epoch, Seq: position.Seq}
 	if c.has(fieldEpoch) {
 		return c.exportChanges(ctx)
 	}

@@ -73,7 +73,7 @@ that does not report uses: see "sync".`,
 // the feed before anything else. So each later change has a higher number, and the verifier
 // learns of it from sync.
 func (b *Backend) lookup(ctx context.Context, c *call) (*logical.Response, error) {
-	now, at := b.clock.Now(), c.store.Feed().Position()
+	now, position := b.clock.Now(), c.store.Feed().Position()
 	imports, err := c.store.HasImports(ctx)
 	if err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func (b *Backend) lookup(ctx context.Context, c *call) (*logical.Response, error
 	b.count("lookups", "", "missing", len(found.missing))
 	b.count("lookups", "", "limited", found.limited)
 	b.count("lookups", "", "unreadable", found.unreadable)
-	data := positionAnswer(at, now)
+	data := positionAnswer(position, now)
 	data[fieldRecords], data[fieldMissing], data[fieldNoImports], data[fieldFromMemory] = found.records, found.missing, !imports, true
 	putIfSet(data, fieldNext, next)
 	return &logical.Response{Data: data}, nil

@@ -109,18 +109,18 @@ func (b *Backend) sync(ctx context.Context, c *call) (*logical.Response, error) 
 }
 
 // rememberVerifier records what a verifier says about itself when it asks sync.
-func (c *call) rememberVerifier(ctx context.Context, at verifiers.Run, position feed.Position, now time.Time) {
+func (c *call) rememberVerifier(ctx context.Context, runID verifiers.Run, position feed.Position, now time.Time) {
 	if c.flag(fieldStopped) {
-		c.reports.SignOff(at)
-		c.verifiers.Forget(at)
+		c.reports.SignOff(runID)
+		c.verifiers.Forget(runID)
 		return
 	}
 	if former := c.text(fieldReplaces); former != "" {
-		c.reports.Replace(verifiers.Run{ID: at.ID, Boot: former}, now)
+		c.reports.Replace(verifiers.Run{ID: runID.ID, Boot: former}, now)
 	}
-	at, fresh := c.reports.Heard(at, c.duration(fieldMaxStale), now)
+	runID, fresh := c.reports.Heard(runID, c.duration(fieldMaxStale), now)
 	c.verifiers.Put(verifiers.Poll{
-		Run: at, Position: position, Skew: time.Duration(c.number64(fieldSkew)) * time.Millisecond,
+		Run: runID, Position: position, Skew: time.Duration(c.number64(fieldSkew)) * time.Millisecond,
 		Accepted: c.number64(fieldAccepted), Unknown: c.number64(fieldUnknown),
 	})
 	if fresh {

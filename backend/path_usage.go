@@ -218,12 +218,12 @@ func (b *Backend) reportUsage(ctx context.Context, c *call) (*logical.Response, 
 			}
 		}
 	}
-	at := verifiers.Run{ID: c.verifierID(verifier), Boot: boot}
-	counted := c.reports.Accept(at, uint64(c.number("sequence")), through, now, count) //nolint:gosec // it is at least 1
+	runID := verifiers.Run{ID: c.verifierID(verifier), Boot: boot}
+	counted := c.reports.Accept(runID, uint64(c.number("sequence")), through, now, count) //nolint:gosec // it is at least 1
 	if counted {
 		for _, e := range entries {
 			if e.count > 0 {
-				c.verifiers.Used(at, usage.LabelOf(e.source))
+				c.verifiers.Used(runID, usage.LabelOf(e.source))
 				c.useEvents.queueFirstUse(e.key, e.version.Number)
 			}
 			if e.refused > 0 {

@@ -96,8 +96,8 @@ func (k *KeysOrigin) Fetch(context.Context) (Fetched, error) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	at := slices.IndexFunc(keys, func(key Key) bool { return key.secret != k.last })
-	return Fetched{Key: keys[max(0, at)], Next: next}, nil
+	index := slices.IndexFunc(keys, func(key Key) bool { return key.secret != k.last })
+	return Fetched{Key: keys[max(0, index)], Next: next}, nil
 }
 
 // parseKeys parses the text that Keys and KeysFile describe. Its errors never show any

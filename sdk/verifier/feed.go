@@ -177,10 +177,10 @@ func (v *Verifier) poll(ctx context.Context) {
 }
 
 func (v *Verifier) syncRequest(f *feedState) SyncRequest {
-	at := v.file.confirmed(f) // this may change the run
+	position := v.file.confirmed(f) // this may change the run
 	run := v.usage.thisRun.Load()
 	return SyncRequest{
-		Verifier: v.config.Name, Boot: run.id, Replaces: run.replaces, Epoch: at.Epoch, Seq: at.Seq,
+		Verifier: v.config.Name, Boot: run.id, Replaces: run.replaces, Epoch: position.Epoch, Seq: position.Seq,
 		Skew: time.Duration(v.skew.Load()), MaxStale: v.config.MaxStale,
 		Accepted: v.usage.counted.Load(), Unknown: v.stats.unknown(),
 	}

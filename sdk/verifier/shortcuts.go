@@ -118,25 +118,25 @@ func (s *shortcuts) accept(apiKey string, check *Check, f *feedState, now mono, 
 	hash := s.networks.hash(f.networkOf(check.SourceIP))
 	for i := uint64(0); i < places; {
 		place := s.place(t, i)
-		at := &s.all[place]
-		state := at.state.Load()
-		if !at.is(t) {
+		slot := &s.all[place]
+		state := slot.state.Load()
+		if !slot.is(t) {
 			i++
 			continue
 		}
-		terms, until := at.terms.Load(), at.until.Load()
-		if state&(writing|full) != 0 || terms == nil || terms.role.over.Load() || tick(at.fetched.Load()) < f.oldest || f.latest(now) >= until&^networkBits ||
+		terms, until := slot.terms.Load(), slot.until.Load()
+		if state&(writing|full) != 0 || terms == nil || terms.role.over.Load() || tick(slot.fetched.Load()) < f.oldest || f.latest(now) >= until&^networkBits ||
 			terms.ranges != nil && !allowed(terms.ranges, check.SourceIP) || !record.CoversAll(terms.scopes, check.Scopes) {
 			return nil, nil, nil, false
 		}
-		key, version = at.record.Load(), at.version.Load()
+		key, version = slot.record.Load(), slot.version.Load()
 		// Set before the use is counted, so that take finds the use, and its time.
-		if at.useAt(now.tick()) || counts && state&counted == 0 {
+		if slot.useAt(now.tick()) || counts && state&counted == 0 {
 			s.used[place/64].Or(1 << (place % 64))
 		}
-		if counts && at.state.CompareAndSwap(state, state+1) || !counts && at.state.Load()&^counted == state&^counted {
+		if counts && slot.state.CompareAndSwap(state, state+1) || !counts && slot.state.Load()&^counted == state&^counted {
 			if seen = until&networkBits == hash; !seen && counts {
-				at.until.CompareAndSwap(until, until&^networkBits|hash)
+				slot.until.CompareAndSwap(until, until&^networkBits|hash)
 			}
 			return terms, key, version, seen
 		}
@@ -178,19 +178,19 @@ func (s *shortcuts) add(t tag, e *entry, version *record.Version, under *terms, 
 			place = p
 		}
 	}
-	at := &s.all[place]
-	if last := tick(at.last.Load()); last > 0 && last+idle > now && !at.is(t) {
+	slot := &s.all[place]
+	if last := tick(slot.last.Load()); last > 0 && last+idle > now && !slot.is(t) {
 		return // all places are in use
 	}
-	s.write(at, func() {
-		at.low.Store(t.low)
-		at.high.Store(t.high)
-		at.until.Store(until)
-		at.fetched.Store(uint32(e.age.fetched()))
-		at.last.Store(uint32(max(now, 1))) // zero means that the place is free
-		at.record.Store(e.record)
-		at.version.Store(version)
-		at.terms.Store(under)
+	s.write(slot, func() {
+		slot.low.Store(t.low)
+		slot.high.Store(t.high)
+		slot.until.Store(until)
+		slot.fetched.Store(uint32(e.age.fetched()))
+		slot.last.Store(uint32(max(now, 1))) // zero means that the place is free
+		slot.record.Store(e.record)
+		slot.version.Store(version)
+		slot.terms.Store(under)
 	})
 	if !slices.Contains(e.shortcuts, uint32(place)) { //nolint:gosec // there are not as many
 		e.shortcuts = append(e.shortcuts, uint32(place)) //nolint:gosec // the same
@@ -203,17 +203,17 @@ func (s *shortcuts) remove(e *entry) {
 	defer s.mu.Unlock()
 	e.removed = true
 	for _, place := range e.shortcuts {
-		at := &s.all[place]
-		if at.record.Load() != e.record {
+		slot := &s.all[place]
+		if slot.record.Load() != e.record {
 			continue // another key has the place now
 		}
-		s.write(at, func() {
-			at.low.Store(0)
-			at.high.Store(0)
-			at.last.Store(0)
-			at.record.Store(nil)
-			at.version.Store(nil)
-			at.terms.Store(nil)
+		s.write(slot, func() {
+			slot.low.Store(0)
+			slot.high.Store(0)
+			slot.last.Store(0)
+			slot.record.Store(nil)
+			slot.version.Store(nil)
+			slot.terms.Store(nil)
 		})
 	}
 	e.shortcuts = nil
@@ -221,10 +221,10 @@ func (s *shortcuts) remove(e *entry) {
 
 // write changes a shortcut, and moves the uses that it has counted to displaced. The caller
 // holds s.mu.
-func (s *shortcuts) write(at *shortcut, change func()) {
-	turn := at.state.Load()&^counted + writing
-	if n := at.state.Swap(turn) & counted; n > 0 {
-		s.displaced = append(s.displaced, uses{at.record.Load(), at.version.Load(), n, tick(at.last.Load())})
+func (s *shortcuts) write(slot *shortcut, change func()) {
+	turn := slot.state.Load()&^counted + writing
+	if n := slot.state.Swap(turn) & counted; n > 0 {
+		s.displaced = append(s.displaced, uses{slot.record.Load(), slot.version.Load(), n, tick(slot.last.Load())})
 		if len(s.displaced) >= s.maxDisplaced {
 			select {
 			case s.crowded <- struct{}{}:
@@ -233,7 +233,7 @@ func (s *shortcuts) write(at *shortcut, change func()) {
 		}
 	}
 	change()
-	at.state.Store(turn + writing)
+	slot.state.Store(turn + writing)
 }
 
 // collect returns the uses since the last call, in slices that are valid until the next
@@ -269,13 +269,13 @@ func (s *shortcuts) take(word int, into []uses) []uses {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for used := s.used[word].Swap(0); used != 0; used &= used - 1 {
-		at := &s.all[word*64+bits.TrailingZeros64(used)]
-		state := at.state.Load()
-		for !at.state.CompareAndSwap(state, state&^counted+2*writing) {
-			state = at.state.Load()
+		slot := &s.all[word*64+bits.TrailingZeros64(used)]
+		state := slot.state.Load()
+		for !slot.state.CompareAndSwap(state, state&^counted+2*writing) {
+			state = slot.state.Load()
 		}
-		if r := at.record.Load(); r != nil {
-			into = append(into, uses{r, at.version.Load(), state & counted, tick(at.last.Load())})
+		if r := slot.record.Load(); r != nil {
+			into = append(into, uses{r, slot.version.Load(), state & counted, tick(slot.last.Load())})
 		}
 	}
 	return into
@@ -286,8 +286,8 @@ func (s *shortcuts) lastUse(e *entry) (last tick) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, place := range e.shortcuts {
-		if at := &s.all[place]; at.record.Load() == e.record {
-			last = max(last, tick(at.last.Load()))
+		if slot := &s.all[place]; slot.record.Load() == e.record {
+			last = max(last, tick(slot.last.Load()))
 		}
 	}
 	return last

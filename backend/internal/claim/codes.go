@@ -71,8 +71,8 @@ func New(stored, ends store.Folder, c clock.Clock, rand io.Reader) *Codes {
 
 // lock locks the entry of a code and returns the function that unlocks it. Of the digest,
 // the part that is the entry's id is enough. Several entries share a lock.
-func (c *Codes) lock(at location) func() {
-	n, err := strconv.ParseUint(at.digest[:2], 16, 8)
+func (c *Codes) lock(loc location) func() {
+	n, err := strconv.ParseUint(loc.digest[:2], 16, 8)
 	if err != nil {
 		n = 0
 	}
@@ -83,8 +83,8 @@ func (c *Codes) lock(at location) func() {
 
 // get returns the entry of a code, or nil if there is none. The error is ErrDamaged if the
 // entry cannot be decoded, and jsonkeep.ErrNewer if a newer plugin wrote it.
-func (c *Codes) get(ctx context.Context, at location) (*entry, error) {
-	raw, err := c.stored.In(at.day).GetRaw(ctx, at.id)
+func (c *Codes) get(ctx context.Context, loc location) (*entry, error) {
+	raw, err := c.stored.In(loc.day).GetRaw(ctx, loc.id)
 	if err != nil || raw == nil {
 		return nil, err
 	}
@@ -95,18 +95,18 @@ func (c *Codes) get(ctx context.Context, at location) (*entry, error) {
 		}
 		return nil, ErrDamaged
 	}
-	if subtle.ConstantTimeCompare([]byte(e.Digest), []byte(at.digest)) != 1 {
+	if subtle.ConstantTimeCompare([]byte(e.Digest), []byte(loc.digest)) != 1 {
 		return nil, nil
 	}
 	return e, nil
 }
 
-func (c *Codes) put(ctx context.Context, at location, e *entry) error {
+func (c *Codes) put(ctx context.Context, loc location, e *entry) error {
 	raw, err := json.Marshal(e)
 	if err != nil {
 		return err
 	}
-	return c.stored.In(at.day).PutRaw(ctx, at.id, raw)
+	return c.stored.In(loc.day).PutRaw(ctx, loc.id, raw)
 }
 
 // now returns the time as it is stored.
@@ -121,9 +121,9 @@ func (c *Codes) now() time.Time { return c.clock.Now().UTC().Truncate(time.Milli
 // The error is ErrDamaged if the entry cannot be decoded, and jsonkeep.ErrNewer if a newer
 // plugin wrote it.
 func (c *Codes) Issue(ctx context.Context, d Delivery) (string, Grant, error) {
-	code, at := d.code()
-	defer c.lock(at)()
-	e, err := c.get(ctx, at)
+	code, loc := d.code()
+	defer c.lock(loc)()
+	e, err := c.get(ctx, loc)
 	if err != nil {
 		return "", Grant{}, fmt.Errorf("read a claim: %w", err)
 	}
@@ -136,15 +136,15 @@ func (c *Codes) Issue(ctx context.Context, d Delivery) (string, Grant, error) {
 		return code, e.grant(), nil
 	}
 	if e == nil {
-		e = &entry{Schema: schema, Digest: at.digest, KeyID: d.KeyID, Version: d.Offer.Version, Hook: d.Hook, EventID: d.EventID}
+		e = &entry{Schema: schema, Digest: loc.digest, KeyID: d.KeyID, Version: d.Offer.Version, Hook: d.Hook, EventID: d.EventID}
 	}
 	e.Expires = now.Add(life)
 	if e.Sealed = d.Offer.Sealed; len(e.Sealed) > 0 {
-		if err := c.fileEnd(ctx, at, e.Expires); err != nil {
+		if err := c.fileEnd(ctx, loc, e.Expires); err != nil {
 			return "", Grant{}, fmt.Errorf("note the end of a claim: %w", err)
 		}
 	}
-	if err := c.put(ctx, at, e); err != nil {
+	if err := c.put(ctx, loc, e); err != nil {
 		return "", Grant{}, fmt.Errorf("write a claim: %w", err)
 	}
 	return code, e.grant(), nil
@@ -159,10 +159,10 @@ func (c *Codes) HandOver(ctx context.Context, keyID, id string, life time.Durati
 		return "", time.Time{}, fmt.Errorf("make a hand-over code: %w", err)
 	}
 	expires = c.now().Add(life)
-	code, at := newCode(expires, bits)
-	e := &entry{Schema: schema, Digest: at.digest, KeyID: keyID, EventID: id, Expires: expires}
-	defer c.lock(at)()
-	if err := c.put(ctx, at, e); err != nil {
+	code, loc := newCode(expires, bits)
+	e := &entry{Schema: schema, Digest: loc.digest, KeyID: keyID, EventID: id, Expires: expires}
+	defer c.lock(loc)()
+	if err := c.put(ctx, loc, e); err != nil {
 		return "", time.Time{}, fmt.Errorf("write a hand-over code: %w", err)
 	}
 	return code, expires, nil

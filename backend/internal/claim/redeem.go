@@ -41,12 +41,12 @@ func repeatEnd(request string, redeemed time.Time) time.Time {
 // Peek returns what Redeem would return, and does not use the code up. With it, the caller
 // makes sure that it can hand out the key before it calls Redeem.
 func (c *Codes) Peek(ctx context.Context, code, request string) (Grant, error) {
-	at, ok := parse(code)
+	loc, ok := parse(code)
 	if !ok {
 		return Grant{}, ErrUnknown
 	}
-	defer c.lock(at)()
-	e, _, err := c.find(ctx, at, request)
+	defer c.lock(loc)()
+	e, _, err := c.find(ctx, loc, request)
 	if e == nil {
 		return Grant{}, err
 	}
@@ -65,19 +65,19 @@ func (c *Codes) Peek(ctx context.Context, code, request string) (Grant, error) {
 // does not count and the code can be redeemed again. The caller records the redemption in
 // the history of the key, and then calls Recorded. If it does not, Tick soon has it recorded.
 func (c *Codes) Redeem(ctx context.Context, code, request string, version int) (Grant, error) {
-	at, ok := parse(code)
+	loc, ok := parse(code)
 	if !ok {
 		return Grant{}, ErrUnknown
 	}
-	defer c.lock(at)()
-	e, written, err := c.find(ctx, at, request)
+	defer c.lock(loc)()
+	e, written, err := c.find(ctx, loc, request)
 	switch {
 	case e == nil:
 		return Grant{}, err
 	case err != nil:
 		return e.grant(), err
 	case written:
-		c.unconfirmed.Remove(at.digest)
+		c.unconfirmed.Remove(loc.digest)
 		return e.grant(), nil
 	}
 	id := make([]byte, 16)
@@ -85,12 +85,12 @@ func (c *Codes) Redeem(ctx context.Context, code, request string, version int) (
 		return Grant{}, fmt.Errorf("redeem a claim: %w", err)
 	}
 	sealed, now := e.Sealed, c.now()
-	if err := c.fileEnd(ctx, at, now); err != nil {
+	if err := c.fileEnd(ctx, loc, now); err != nil {
 		return Grant{}, fmt.Errorf("redeem a claim: %w", err)
 	}
 	if len(sealed) > 0 && request != "" {
 		// The key stays in the entry for a repeated request.
-		if err := c.fileEnd(ctx, at, repeatEnd(request, now)); err != nil {
+		if err := c.fileEnd(ctx, loc, repeatEnd(request, now)); err != nil {
 			return Grant{}, fmt.Errorf("redeem a claim: %w", err)
 		}
 	} else {
@@ -98,11 +98,11 @@ func (c *Codes) Redeem(ctx context.Context, code, request string, version int) (
 	}
 	e.Redeemed, e.Redemption, e.Request, e.Unrecorded = now, hex.EncodeToString(id), request, true
 	e.Version = cmp.Or(e.Version, version)
-	if err := c.put(ctx, at, e); err != nil {
-		c.unconfirmed.Add(at.digest, redemption{e.Redemption, sealed})
+	if err := c.put(ctx, loc, e); err != nil {
+		c.unconfirmed.Add(loc.digest, redemption{e.Redemption, sealed})
 		return Grant{}, fmt.Errorf("redeem a claim: %w", err)
 	}
-	c.unconfirmed.Remove(at.digest)
+	c.unconfirmed.Remove(loc.digest)
 	e.Sealed = sealed
 	return e.grant(), nil
 }
@@ -110,15 +110,15 @@ func (c *Codes) Redeem(ctx context.Context, code, request string, version int) (
 // Recorded notes that the history of the key has the redemption of a code, so that Tick
 // does not have it recorded again.
 func (c *Codes) Recorded(ctx context.Context, code string) error {
-	at, ok := parse(code)
+	loc, ok := parse(code)
 	if !ok {
 		return nil
 	}
-	defer c.lock(at)()
-	e, err := c.get(ctx, at)
+	defer c.lock(loc)()
+	e, err := c.get(ctx, loc)
 	if err == nil && e != nil && e.Unrecorded {
 		e.Unrecorded = false
-		err = c.put(ctx, at, e)
+		err = c.put(ctx, loc, e)
 	}
 	if err != nil {
 		return fmt.Errorf("note that a redemption was told: %w", err)
@@ -130,8 +130,8 @@ func (c *Codes) Recorded(ctx context.Context, code string) error {
 // has a redemption already whose caller was not given the key, and which counts for this
 // one. If the code was redeemed before, find returns the entry with ErrReused. The caller
 // holds the lock of the code.
-func (c *Codes) find(ctx context.Context, at location, request string) (e *entry, written bool, err error) {
-	e, err = c.get(ctx, at)
+func (c *Codes) find(ctx context.Context, loc location, request string) (e *entry, written bool, err error) {
+	e, err = c.get(ctx, loc)
 	switch {
 	case err != nil:
 		return nil, false, fmt.Errorf("read a claim: %w", err)
@@ -140,7 +140,7 @@ func (c *Codes) find(ctx context.Context, at location, request string) (e *entry
 	case !e.Redeemed.IsZero() && request != "" && e.Request == request && c.clock.Now().Before(repeatEnd(request, e.Redeemed)):
 		return e, true, nil // a request is repeated only if it was not answered
 	case !e.Redeemed.IsZero():
-		failed, ok := c.unconfirmed.Get(at.digest)
+		failed, ok := c.unconfirmed.Get(loc.digest)
 		if !ok || failed.id != e.Redemption {
 			e.Sealed = nil
 			return e, false, ErrReused

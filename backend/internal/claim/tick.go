@@ -152,9 +152,9 @@ func (c *Codes) removeDay(ctx context.Context, day string, call *tickCall) {
 // It does no harm if an entry needs nothing when its minute is over.
 
 // fileEnd files an entry for Tick to look at once the time end is over.
-func (c *Codes) fileEnd(ctx context.Context, at location, end time.Time) error {
+func (c *Codes) fileEnd(ctx context.Context, loc location, end time.Time) error {
 	minute := (end.Unix() + 59) / 60 // the first one that begins at end or later, counted from 1970
-	if err := c.ends.In(strconv.FormatInt(minute, 10)).PutRaw(ctx, at.day+"."+at.id, nil); err != nil {
+	if err := c.ends.In(strconv.FormatInt(minute, 10)).PutRaw(ctx, loc.day+"."+loc.id, nil); err != nil {
 		return err
 	}
 	c.endsMu.Lock()
@@ -256,8 +256,8 @@ func (c *Codes) endFiled(ctx context.Context, minute, name string, record Record
 // endEntry removes the encrypted key from an entry if it is no longer needed, and calls record
 // if the history of the key may lack the redemption. An entry that cannot be decoded is deleted,
 // and its code is then unknown. The caller holds the lock of the code.
-func (c *Codes) endEntry(ctx context.Context, at location, record RecordFunc) error {
-	raw, err := c.stored.In(at.day).GetRaw(ctx, at.id)
+func (c *Codes) endEntry(ctx context.Context, loc location, record RecordFunc) error {
+	raw, err := c.stored.In(loc.day).GetRaw(ctx, loc.id)
 	if err != nil {
 		return fmt.Errorf("read a claim: %w", err)
 	}
@@ -269,7 +269,7 @@ func (c *Codes) endEntry(ctx context.Context, at location, record RecordFunc) er
 	case errors.Is(err, jsonkeep.ErrNewer):
 		return nil
 	case err != nil:
-		if err := c.stored.In(at.day).Delete(ctx, at.id); err != nil {
+		if err := c.stored.In(loc.day).Delete(ctx, loc.id); err != nil {
 			return fmt.Errorf("delete a claim: %w", err)
 		}
 		return nil
@@ -291,7 +291,7 @@ func (c *Codes) endEntry(ctx context.Context, at location, record RecordFunc) er
 		}
 	}
 	e.Unrecorded = false
-	if err := c.put(ctx, at, e); err != nil {
+	if err := c.put(ctx, loc, e); err != nil {
 		return fmt.Errorf("write a claim: %w", err)
 	}
 	return nil

@@ -55,9 +55,9 @@ func (w *waiting) with(prev, next *keyring.Key, fresh []Line) *waiting {
 			continue // its line is on a page, and no other line contradicts it
 		}
 		line := lineOf(prev, v)
-		if at := slices.IndexFunc(n.Lines, func(l Line) bool { return l.agreesWith(v) }); at >= 0 {
-			line = n.Lines[at]
-			n.Lines = slices.Delete(n.Lines, at, at+1)
+		if index := slices.IndexFunc(n.Lines, func(l Line) bool { return l.agreesWith(v) }); index >= 0 {
+			line = n.Lines[index]
+			n.Lines = slices.Delete(n.Lines, index, index+1)
 		}
 		n.Lines, changed = append(n.Lines, line), true
 	}

@@ -268,10 +268,10 @@ func (t *liveIncident) count(keyID string, k *keyring.Key, uid string, before, a
 	delete(t.uncertain, keyID)
 	t.replace(&before, &after)
 	t.moveEnd(&before, &after)
-	at := slices.IndexFunc(t.waiting, func(h Client) bool { return h.KeyID == keyID })
+	index := slices.IndexFunc(t.waiting, func(h Client) bool { return h.KeyID == keyID })
 	if after.Clients == after.Adopted {
-		if at >= 0 {
-			t.waiting = slices.Delete(t.waiting, at, at+1)
+		if index >= 0 {
+			t.waiting = slices.Delete(t.waiting, index, index+1)
 		}
 		return
 	}
@@ -286,15 +286,15 @@ func (t *liveIncident) count(keyID string, k *keyring.Key, uid string, before, a
 			h.ToldOnly, h.ToldBy, h.ToldTime = true, shorten(m.ToldBy, maxActor), m.ToldTime
 		}
 	}
-	if at < 0 && len(t.waiting) < maxWaiting {
+	if index < 0 && len(t.waiting) < maxWaiting {
 		t.waiting = append(t.waiting, h)
 		return
 	}
-	if at < 0 {
-		at = slices.IndexFunc(t.waiting, func(o Client) bool { return o.Told && !h.Told || o.NoSuccessor == "" && h.NoSuccessor != "" })
+	if index < 0 {
+		index = slices.IndexFunc(t.waiting, func(o Client) bool { return o.Told && !h.Told || o.NoSuccessor == "" && h.NoSuccessor != "" })
 	}
-	if at >= 0 {
-		t.waiting[at] = h
+	if index >= 0 {
+		t.waiting[index] = h
 	}
 }
 

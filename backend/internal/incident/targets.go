@@ -152,11 +152,11 @@ func SortTargets(targets []Target) []Target {
 
 // TargetOf returns the target with this key, and reports whether there is one.
 func TargetOf(targets []Target, keyID string) (Target, bool) {
-	at, named := slices.BinarySearchFunc(targets, keyID, func(t Target, id string) int { return strings.Compare(t.KeyID, id) })
+	index, named := slices.BinarySearchFunc(targets, keyID, func(t Target, id string) int { return strings.Compare(t.KeyID, id) })
 	if !named {
 		return Target{KeyID: keyID}, false
 	}
-	return targets[at], true
+	return targets[index], true
 }
 
 // batch is a few keys that are done together, and the last of them.

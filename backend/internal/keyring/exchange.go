@@ -179,8 +179,8 @@ func (k *Key) exchanged(now time.Time) []int {
 		}
 	}
 	for i := 0; i < len(numbers); i++ {
-		if at := k.index(numbers[i]); at >= 0 {
-			add(&k.Versions[at])
+		if index := k.index(numbers[i]); index >= 0 {
+			add(&k.Versions[index])
 		}
 	}
 	return numbers

@@ -22,11 +22,11 @@ func (s *Store) Read(ctx context.Context, keyID string, now time.Time) (map[int]
 // read is Read. It also returns the highest version that was dropped from the page for want of
 // room: of it and those below, some use may be missing.
 func (s *Store) read(ctx context.Context, keyID string, now time.Time) (use map[int]Version, dropped int, err error) {
-	at, err := s.snapshotOf(ctx, []string{keyID}, now)
+	snap, err := s.snapshotOf(ctx, []string{keyID}, now)
 	if err != nil {
 		return nil, 0, err
 	}
-	return at.use(0)
+	return snap.use(0)
 }
 
 // SeenFrom returns the client networks of a key, and when it was last used from one that is not known.
@@ -54,7 +54,7 @@ func (s *Store) ReadEach(ctx context.Context, keyIDs []string, now time.Time, f 
 	left := slices.Clone(keyIDs)
 	slices.SortFunc(left, func(a, o string) int { return strings.Compare(order[a], order[o]) })
 	for failed := 0; len(left) > 0; {
-		at, err := s.snapshotOf(ctx, left, now)
+		snap, err := s.snapshotOf(ctx, left, now)
 		if err != nil {
 			n := 1
 			if failed++; failed == maxFailed {
@@ -66,14 +66,14 @@ func (s *Store) ReadEach(ctx context.Context, keyIDs []string, now time.Time, f 
 			left = left[n:]
 			continue
 		}
-		for i, one := range at.keys {
-			use, _, err := at.use(i)
+		for i, one := range snap.keys {
+			use, _, err := snap.use(i)
 			if err != nil {
 				use = one.live
 			}
 			f(one.id, use, err)
 		}
-		left = left[len(at.keys):]
+		left = left[len(snap.keys):]
 	}
 }
 
@@ -113,16 +113,16 @@ func (s *Store) snapshotOf(ctx context.Context, keyIDs []string, now time.Time) 
 	if err != nil {
 		return snapshot{}, err
 	}
-	at := snapshot{stored: data, oldest: s.oldestAt(now).Hours}
+	snap := snapshot{stored: data, oldest: s.oldestAt(now).Hours}
 	for i, id := range keyIDs {
 		if i > 0 && known.Of(id) != name {
 			break
 		}
 		live := map[int]Version{}
 		s.tracker.addLive(id, live, now)
-		at.keys = append(at.keys, snapshotKey{id, live, s.firstUses.journaledUses(id, false)})
+		snap.keys = append(snap.keys, snapshotKey{id, live, s.firstUses.journaledUses(id, false)})
 	}
-	return at, nil
+	return snap, nil
 }
 
 // use returns what is known of the i-th key by version, and the highest version that was

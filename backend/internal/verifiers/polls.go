@@ -50,7 +50,7 @@ type Polls struct {
 
 type timedPoll struct {
 	Poll
-	at      time.Duration
+	runID   time.Duration
 	sources []string
 }
 
@@ -77,27 +77,27 @@ const maxSources = 32
 
 // Used remembers that a start has reported uses under a source. It does nothing if the start has
 // not asked.
-func (ps *Polls) Used(at Run, source string) {
+func (ps *Polls) Used(runID Run, source string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if p, known := ps.last[at]; known && len(p.sources) < maxSources && !slices.Contains(p.sources, source) {
+	if p, known := ps.last[runID]; known && len(p.sources) < maxSources && !slices.Contains(p.sources, source) {
 		p.sources = append(slices.Clip(p.sources), source)
-		ps.last[at] = p
+		ps.last[runID] = p
 	}
 }
 
 // Sources returns the sources of a start, in order.
-func (ps *Polls) Sources(at Run) []string {
+func (ps *Polls) Sources(runID Run) []string {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	return append([]string{}, slices.Sorted(slices.Values(ps.last[at].sources))...)
+	return append([]string{}, slices.Sorted(slices.Values(ps.last[runID].sources))...)
 }
 
 // Forget forgets a start that has signed off.
-func (ps *Polls) Forget(at Run) {
+func (ps *Polls) Forget(runID Run) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	delete(ps.last, at)
+	delete(ps.last, runID)
 }
 
 // makeRoom forgets verifiers if there are too many for one more. The caller holds the lock.
@@ -106,9 +106,9 @@ func (ps *Polls) makeRoom() {
 		return
 	}
 	now := ps.clock.Elapsed()
-	maps.DeleteFunc(ps.last, func(_ Run, p timedPoll) bool { return now-p.at >= silentLife })
+	maps.DeleteFunc(ps.last, func(_ Run, p timedPoll) bool { return now-p.runID >= silentLife })
 	if len(ps.last) >= Max {
-		delete(ps.last, leastHeard(ps.last, func(a, b timedPoll) int { return cmp.Compare(a.at, b.at) }))
+		delete(ps.last, leastHeard(ps.last, func(a, b timedPoll) int { return cmp.Compare(a.runID, b.runID) }))
 	}
 }
 
@@ -118,10 +118,10 @@ func (ps *Polls) All() map[Run]Poll {
 	defer ps.mu.Unlock()
 	now := ps.clock.Elapsed()
 	all := make(map[Run]Poll, len(ps.last))
-	for at, p := range ps.last {
-		if now-p.at < silentLife {
-			p.Live = now-p.at < LiveTime
-			all[at] = p.Poll
+	for runID, p := range ps.last {
+		if now-p.runID < silentLife {
+			p.Live = now-p.runID < LiveTime
+			all[runID] = p.Poll
 		}
 	}
 	return all
@@ -136,13 +136,13 @@ func (ps *Polls) Live() int {
 // Behind returns the live verifiers that do not have all changes up to p, in the order of their
 // names, and the number of all live ones.
 func (ps *Polls) Behind(p feed.Position) (behind []Run, live int) {
-	for at, v := range ps.All() {
+	for runID, v := range ps.All() {
 		if !v.Live {
 			continue
 		}
 		live++
 		if v.Position.Epoch != p.Epoch || v.Position.Seq < p.Seq {
-			behind = append(behind, at)
+			behind = append(behind, runID)
 		}
 	}
 	slices.SortFunc(behind, func(a, b Run) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.compare(b)) })

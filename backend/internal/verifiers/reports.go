@@ -105,10 +105,10 @@ func (v *Verifier) AcceptsUntil() time.Time { return v.HeardUntil.Add(v.MaxStale
 // start to which the poll belongs, and whether it is new, or the first since a clean stop: then Save must
 // follow before the answer, or a crash would make it unknown. Otherwise there is something to store only once in
 // seenEvery.
-func (r *Reports) Heard(at Run, maxStale time.Duration, now time.Time) (start Run, fresh bool) {
+func (r *Reports) Heard(runID Run, maxStale time.Duration, now time.Time) (start Run, fresh bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	start, fresh = r.find(at, now)
+	start, fresh = r.find(runID, now)
 	b := r.runs[start]
 	r.seen(start, b, now)
 	if seconds := int64(maxStale / time.Second); seconds != b.MaxStale {
@@ -121,10 +121,10 @@ func (r *Reports) Heard(at Run, maxStale time.Duration, now time.Time) (start Ru
 }
 
 // SignOff records that a start has ended: it accepts nothing more, and has reported all.
-func (r *Reports) SignOff(at Run) {
+func (r *Reports) SignOff(runID Run) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if b := r.runs[at]; b != nil && !b.stopped {
+	if b := r.runs[runID]; b != nil && !b.stopped {
 		b.stopped, r.dirty = true, true
 	}
 }
@@ -177,51 +177,51 @@ func (r *Reports) heardUnnamed(callerName string, now time.Time) (fresh bool) {
 }
 
 // seen records that a start was heard from now.
-func (r *Reports) seen(at Run, b *run, now time.Time) {
+func (r *Reports) seen(runID Run, b *run, now time.Time) {
 	b.Heard = clock.Later(b.Heard, now)
 	b.caller.heard = clock.Later(b.caller.heard, now)
-	r.latest[at.ID] = at.Boot
+	r.latest[runID.ID] = runID.Boot
 }
 
 // find returns the start to which a request belongs, and adds it if it is new. A verifier may
 // leave out its boot when it polls, but not when it reports.
-func (r *Reports) find(at Run, now time.Time) (start Run, fresh bool) {
-	if r.runs[at] != nil {
-		return at, false
+func (r *Reports) find(runID Run, now time.Time) (start Run, fresh bool) {
+	if r.runs[runID] != nil {
+		return runID, false
 	}
-	last := r.latest[at.ID]
-	former := Run{at.ID, last}
+	last := r.latest[runID.ID]
+	former := Run{runID.ID, last}
 	known := r.runs[former] != nil && !r.runs[former].stopped
 	switch {
-	case known && at.Boot == "":
+	case known && runID.Boot == "":
 		return former, false
 	case known && last == "":
-		r.runs[at] = r.runs[former]
-		r.runs[at].ID = at.Boot
+		r.runs[runID] = r.runs[former]
+		r.runs[runID].ID = runID.Boot
 		delete(r.runs, former)
-		return at, false
+		return runID, false
 	}
 	r.makeRoom(now)
-	r.add(at, &run{ID: at.Boot})
+	r.add(runID, &run{ID: runID.Boot})
 	r.dirty = true
-	return at, true
+	return runID, true
 }
 
 // add remembers a start.
-func (r *Reports) add(at Run, b *run) {
-	if r.callers[at.Caller] == nil {
-		r.callers[at.Caller] = &caller{}
+func (r *Reports) add(runID Run, b *run) {
+	if r.callers[runID.Caller] == nil {
+		r.callers[runID.Caller] = &caller{}
 	}
-	b.caller = r.callers[at.Caller]
+	b.caller = r.callers[runID.Caller]
 	b.caller.starts++
 	b.caller.heard = clock.Later(b.caller.heard, b.heardUntil())
-	r.runs[at], r.latest[at.ID] = b, at.Boot
+	r.runs[runID], r.latest[runID.ID] = b, runID.Boot
 }
 
 // public returns what is known of a start.
-func (r *Reports) public(at Run, b *run) Verifier {
+func (r *Reports) public(runID Run, b *run) Verifier {
 	return Verifier{
-		Run: at, LastSeen: b.Heard, HeardUntil: b.heardUntil(), ReportedThrough: b.Through, MaxStale: b.maxStale(r.latest[at.ID] != at.Boot),
+		Run: runID, LastSeen: b.Heard, HeardUntil: b.heardUntil(), ReportedThrough: b.Through, MaxStale: b.maxStale(r.latest[runID.ID] != runID.Boot),
 	}
 }
 
@@ -232,9 +232,9 @@ func (r *Reports) Verifiers(now time.Time) []Verifier {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := make([]Verifier, 0, len(r.runs))
-	for at, b := range r.runs {
-		if !b.stopped && !r.isPast(at, b, now) {
-			all = append(all, r.public(at, b))
+	for runID, b := range r.runs {
+		if !b.stopped && !r.isPast(runID, b, now) {
+			all = append(all, r.public(runID, b))
 		}
 	}
 	slices.SortFunc(all, func(a, b Verifier) int {
@@ -246,9 +246,9 @@ func (r *Reports) Verifiers(now time.Time) []Verifier {
 // isPast reports whether a start that has not signed off is of no interest any more: it accepts
 // nothing from its memory, and another start of the verifier was heard from since, or none for
 // silentLife.
-func (r *Reports) isPast(at Run, b *run, now time.Time) bool {
-	v := r.public(at, b)
-	return !v.AcceptsUntil().After(now) && (r.latest[at.ID] != at.Boot || now.Sub(v.HeardUntil) >= silentLife)
+func (r *Reports) isPast(runID Run, b *run, now time.Time) bool {
+	v := r.public(runID, b)
+	return !v.AcceptsUntil().After(now) && (r.latest[runID.ID] != runID.Boot || now.Sub(v.HeardUntil) >= silentLife)
 }
 
 // Others returns what stands for the runs that are not remembered any more, and for the last
@@ -271,13 +271,13 @@ func (r *Reports) Others(now time.Time) []Verifier {
 // count, which must count the use in the report. A report that is too far behind the
 // highest one of its start counts as a repetition. through is the time up to which the
 // report is complete, or zero if the verifier did not say. A time after now counts as now.
-func (r *Reports) Accept(at Run, sequence uint64, through, now time.Time, count func()) (fresh bool) {
+func (r *Reports) Accept(runID Run, sequence uint64, through, now time.Time, count func()) (fresh bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	at, _ = r.find(at, now)
-	b := r.runs[at]
+	runID, _ = r.find(runID, now)
+	b := r.runs[runID]
 	r.dirty = true
-	r.seen(at, b, now)
+	r.seen(runID, b, now)
 	if fresh = b.count(sequence); fresh {
 		count() // before anybody can take the report for counted
 	}
@@ -320,20 +320,20 @@ func (r *Reports) Known(since, now time.Time) (through, from time.Time, why stri
 	through, from = now, r.lost
 	var slowest Run
 	var slow *run
-	look := func(at Run, b *run) {
-		v := r.public(at, b)
+	look := func(runID Run, b *run) {
+		v := r.public(runID, b)
 		switch until := v.AcceptsUntil(); {
 		case b.stopped, until.Before(since):
 		case !until.After(now):
 			from = clock.Later(from, until)
 		default:
-			if reported := b.reported(now); reported.Before(through) || slow != nil && reported.Equal(through) && at.compare(slowest) < 0 {
-				through, slowest, slow = reported, at, b
+			if reported := b.reported(now); reported.Before(through) || slow != nil && reported.Equal(through) && runID.compare(slowest) < 0 {
+				through, slowest, slow = reported, runID, b
 			}
 		}
 	}
-	for at, b := range r.runs {
-		look(at, b)
+	for runID, b := range r.runs {
+		look(runID, b)
 	}
 	if r.forgotten != nil {
 		look(Run{}, r.forgotten)
@@ -360,7 +360,7 @@ func (s Run) compare(other Run) int {
 }
 
 // behind returns a text for people that says up to when a start has reported.
-func (r *Reports) behind(at Run, b *run, now time.Time) string {
+func (r *Reports) behind(runID Run, b *run, now time.Time) string {
 	who := "a verifier that is not remembered any more, last heard from at " + clock.Stamp(b.Heard) + ","
 	if b != r.forgotten {
 		runs := make([]Run, 0, len(r.runs))
@@ -369,7 +369,7 @@ func (r *Reports) behind(at Run, b *run, now time.Time) string {
 				runs = append(runs, other)
 			}
 		}
-		who = "verifier " + Labels(runs)[at]
+		who = "verifier " + Labels(runs)[runID]
 	}
 	switch {
 	case b.Through.IsZero():

@@ -15,22 +15,22 @@ const Max = 1000
 // that has the most: the first in the order of compare. There must be at least one start.
 func leastHeard[V any](all map[Run]V, compare func(a, b V) int) Run {
 	count, most := map[string]int{}, 0
-	for at := range all {
-		count[at.Caller]++
-		most = max(most, count[at.Caller])
+	for runID := range all {
+		count[runID.Caller]++
+		most = max(most, count[runID.Caller])
 	}
 	var least Run
 	found := false
-	for at, v := range all {
-		if count[at.Caller] < most {
+	for runID, v := range all {
+		if count[runID.Caller] < most {
 			continue
 		}
 		order := -1
 		if found {
 			order = compare(v, all[least])
 		}
-		if order < 0 || order == 0 && at.compare(least) < 0 {
-			least, found = at, true
+		if order < 0 || order == 0 && runID.compare(least) < 0 {
+			least, found = runID, true
 		}
 	}
 	return least
@@ -40,9 +40,9 @@ func leastHeard[V any](all map[Run]V, compare func(a, b V) int) Run {
 // still too many for one more. One that has signed off stays for a while, because a request that
 // it had sent before may still come.
 func (r *Reports) makeRoom(now time.Time) {
-	for at, b := range r.runs {
-		if b.stopped && now.Sub(b.Heard) >= cacheLife || !b.stopped && r.isPast(at, b, now) {
-			r.drop(at, now)
+	for runID, b := range r.runs {
+		if b.stopped && now.Sub(b.Heard) >= cacheLife || !b.stopped && r.isPast(runID, b, now) {
+			r.drop(runID, now)
 		}
 	}
 	if len(r.runs) >= Max {
@@ -56,17 +56,17 @@ func (r *Reports) dropOldest(now time.Time) {
 }
 
 // drop forgets a start.
-func (r *Reports) drop(at Run, now time.Time) {
-	b := r.runs[at]
+func (r *Reports) drop(runID Run, now time.Time) {
+	b := r.runs[runID]
 	if !b.stopped {
-		r.forget(r.public(at, b), now)
+		r.forget(r.public(runID, b), now)
 	}
-	delete(r.runs, at)
-	if r.latest[at.ID] == at.Boot {
-		delete(r.latest, at.ID)
+	delete(r.runs, runID)
+	if r.latest[runID.ID] == runID.Boot {
+		delete(r.latest, runID.ID)
 	}
 	if b.caller.starts--; b.caller.starts == 0 {
-		delete(r.callers, at.Caller)
+		delete(r.callers, runID.Caller)
 	}
 	r.dirty = true
 }

@@ -207,12 +207,12 @@ func (r *Reports) heard() (last time.Time) {
 // of the forgotten ones.
 func (r *Reports) stored(brief bool) map[ID]*storedVerifier {
 	all := map[ID]*storedVerifier{}
-	for at, b := range r.runs {
+	for runID, b := range r.runs {
 		if b.stopped {
 			continue
 		}
-		if all[at.ID] == nil {
-			all[at.ID] = &storedVerifier{Since: r.lost, Silent: true}
+		if all[runID.ID] == nil {
+			all[runID.ID] = &storedVerifier{Since: r.lost, Silent: true}
 		}
 		kept := *b
 		switch {
@@ -221,7 +221,7 @@ func (r *Reports) stored(brief bool) map[ID]*storedVerifier {
 		case r.closing:
 			kept.HeardUntil = b.heardUntil()
 		}
-		all[at.ID].Runs = append(all[at.ID].Runs, &kept)
+		all[runID.ID].Runs = append(all[runID.ID].Runs, &kept)
 	}
 	for _, v := range all {
 		v.sum()
