@@ -88,24 +88,24 @@ func (r *importRun) disableBlocked(ctx context.Context, items []map[string]any, 
 // whose key exists, was made with the same token, and is enabled.
 func (r *importRun) blockedButEnabled(ctx context.Context, items []map[string]any, results []engine.ImportResult) (found []int, err error) {
 	var asked []int
-	var questions []map[string]any
+	var probes []map[string]any
 	for i, item := range items {
 		if results[i].Result != importFailed || item["enabled"] != false {
 			continue
 		}
 		// Without the other fields, the engine cannot name one of them as the first difference.
-		question := map[string]any{}
+		probe := map[string]any{}
 		for _, field := range []string{"name", "import_key", "import_sha256", "enabled"} {
 			if value, has := item[field]; has {
-				question[field] = value
+				probe[field] = value
 			}
 		}
-		asked, questions = append(asked, i), append(questions, question)
+		asked, probes = append(asked, i), append(probes, probe)
 	}
 	if len(asked) == 0 {
 		return nil, nil
 	}
-	answers, err := r.engine.Import(ctx, questions, true, r.opts.create)
+	answers, err := r.engine.Import(ctx, probes, true, r.opts.create)
 	if err != nil {
 		return nil, err
 	}

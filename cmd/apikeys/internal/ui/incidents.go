@@ -38,7 +38,7 @@ func incidentState(state, mode string) string {
 	return strings.ToUpper(text[:1]) + text[1:]
 }
 
-func (s *server) incidents(ctx context.Context, q *question) (any, error) {
+func (s *server) incidents(ctx context.Context, q *pageRequest) (any, error) {
 	ids, open, err := q.engine.Incidents(ctx)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ type incidentPage struct {
 // check is an item of the checklist.
 type check struct{ What, State, Evidence string }
 
-func (s *server) incident(ctx context.Context, q *question) (any, error) {
+func (s *server) incident(ctx context.Context, q *pageRequest) (any, error) {
 	i, err := q.engine.Incident(ctx, q.Name, mostAffected)
 	if err != nil {
 		return nil, err

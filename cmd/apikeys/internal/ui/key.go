@@ -57,7 +57,7 @@ type happening struct {
 	What, Actor, Reason, Type string
 }
 
-func (s *server) key(ctx context.Context, q *question) (any, error) {
+func (s *server) key(ctx context.Context, q *pageRequest) (any, error) {
 	k, err := q.engine.Key(ctx, q.Name)
 	if err != nil {
 		return nil, err

@@ -35,7 +35,7 @@ type keysPage struct {
 }
 
 // keys shows the keys page by page. The name of a page is ROLE:STATE:NUMBER, where each part may be empty.
-func (s *server) keys(ctx context.Context, q *question) (any, error) {
+func (s *server) keys(ctx context.Context, q *pageRequest) (any, error) {
 	p := &keysPage{States: keyStates, Command: s.commands.Apikeys("keys", "-sort=name")}
 	parts := strings.Split(q.Name+"::", ":")
 	p.Role, p.State = parts[0], parts[1]
@@ -76,7 +76,7 @@ func (s *server) keys(ctx context.Context, q *question) (any, error) {
 
 // matchingKeys returns the names of the keys with a role and a state, each empty for all. To filter by state it
 // reads the inventory, and then also returns their rows.
-func (s *server) matchingKeys(ctx context.Context, q *question, role, state string) (names []string, rows map[string]foundKey, err error) {
+func (s *server) matchingKeys(ctx context.Context, q *pageRequest, role, state string) (names []string, rows map[string]foundKey, err error) {
 	if state == "" {
 		names, err = q.engine.Names(ctx, role)
 		return names, nil, err

@@ -55,7 +55,7 @@ var causes = map[string]string{ //nolint:gosec // titles, not secrets
 	"left_behind": "Used an old version last", "not_fetched": "New version not fetched",
 }
 
-func (s *server) overview(ctx context.Context, q *question) (any, error) {
+func (s *server) overview(ctx context.Context, q *pageRequest) (any, error) {
 	o, coming := &overview{}, &week{from: s.now().UTC(), events: map[[2]string]event{}}
 	look := &advice.Advisor{Engine: q.engine, Commands: s.commands, Now: s.now}
 	look.Done = func(n int) { q.progress(fmt.Sprintf("%d of %d checks done ...", n, advice.Checkups)) }

@@ -27,7 +27,7 @@ func (e *endedError) Error() string { return "the token has ended: " + e.err.Err
 func (e *endedError) Unwrap() error { return e.err }
 
 // explain returns what an error of a page means for the person who looks at it.
-func (s *server) explain(err error, q *question) *problem {
+func (s *server) explain(err error, q *pageRequest) *problem {
 	reason := console.Plain(engine.Reason(err))
 	ended := (*endedError)(nil)
 	isEnded := errors.As(err, &ended)

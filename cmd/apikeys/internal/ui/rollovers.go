@@ -42,7 +42,7 @@ type rolloverRow struct {
 	next time.Time
 }
 
-func (s *server) rollovers(ctx context.Context, q *question) (any, error) {
+func (s *server) rollovers(ctx context.Context, q *pageRequest) (any, error) {
 	list, err := q.engine.Rollovers(ctx, "deadline")
 	if err != nil {
 		return nil, err

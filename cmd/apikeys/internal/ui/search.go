@@ -51,7 +51,7 @@ type foundKey struct {
 
 // search finds keys by a part of their name, or by their customer. A text that is no name may be the id of a key,
 // or an API key that somebody has found.
-func (s *server) search(ctx context.Context, q *question) (any, error) {
+func (s *server) search(ctx context.Context, q *pageRequest) (any, error) {
 	text := strings.TrimSpace(q.Text)
 	names, more, err := findNames(ctx, q.engine, strings.ToLower(text))
 	unlisted := engine.IsForbidden(err) && text != "" // a token that may not list keys may still read one
@@ -89,7 +89,7 @@ func (s *server) search(ctx context.Context, q *question) (any, error) {
 }
 
 // rowsOf reads the rows of these keys. One key that cannot be read, such as a damaged one, hides no others.
-func (s *server) rowsOf(ctx context.Context, q *question, names []string) ([]foundKey, error) {
+func (s *server) rowsOf(ctx context.Context, q *pageRequest, names []string) ([]foundKey, error) {
 	rows, faults := make([]foundKey, len(names)), make([]error, len(names))
 	_ = engine.Each(ctx, len(names), func(ctx context.Context, i int) error {
 		k, err := q.engine.Key(ctx, names[i])
@@ -136,7 +136,7 @@ func findNames(ctx context.Context, c *engine.Client, text string) (found []stri
 }
 
 // identify asks the engine whose key text is, or which key has it as its id.
-func (s *server) identify(ctx context.Context, q *question, text string, p *searchPage) error {
+func (s *server) identify(ctx context.Context, q *pageRequest, text string, p *searchPage) error {
 	what := "key_id"
 	switch {
 	case len(text) >= leastPasted:

@@ -134,8 +134,8 @@ func read(w http.ResponseWriter, r *http.Request, out any) bool {
 	return true
 }
 
-// question says what the page wants to show.
-type question struct {
+// pageRequest says what the page wants to show.
+type pageRequest struct {
 	// Page is one of pages, and Name the key or incident that it is about.
 	Page, Name string
 	// Text is the text to search for.
@@ -149,7 +149,7 @@ type question struct {
 }
 
 // pages has the functions for all pages. Each page has a template with its name.
-var pages = map[string]func(s *server, ctx context.Context, q *question) (any, error){
+var pages = map[string]func(s *server, ctx context.Context, q *pageRequest) (any, error){
 	"overview": (*server).overview, "key": (*server).key, "rollovers": (*server).rollovers,
 	"keys": (*server).keys, "incidents": (*server).incidents, "incident": (*server).incident, "search": (*server).search,
 }
@@ -171,7 +171,7 @@ func (s *server) view(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 		return
 	}
-	q := &question{}
+	q := &pageRequest{}
 	if !read(w, r, q) {
 		return
 	}
@@ -221,7 +221,7 @@ type part struct {
 	data     any
 }
 
-func (s *server) answer(ctx context.Context, q *question) answer {
+func (s *server) answer(ctx context.Context, q *pageRequest) answer {
 	show := pages[q.Page]
 	if show == nil {
 		return answer{[]part{{"problem", &problem{Title: "There is no such page", Text: "The address in the browser is mistyped, or from another version."}}}, true}
