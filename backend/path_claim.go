@@ -162,7 +162,7 @@ func (e *engine) addClaimEvent(ctx context.Context, grant claim.Grant, event key
 		if slices.ContainsFunc(k.History, func(e keyring.Event) bool { return e.Type == event && e.Detail == detail }) {
 			return false
 		}
-		k.Record(cause, event, grant.Version, detail)
+		k.AddEvent(cause, event, grant.Version, detail)
 		if event == keyring.EventClaimRedeemed {
 			k.SetFirstRead(grant.Version, cause.Now)
 		}

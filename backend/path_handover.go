@@ -89,7 +89,7 @@ func (b *Backend) handOver(ctx context.Context, c *call) (*logical.Response, err
 		next := k.Clone()
 		next.HandoverID = id
 		cause.Now = k.Now(now)
-		next.Record(cause, keyring.EventClaimCreated, 0, fmt.Sprintf("hand-over %s, until %s", id, clock.Stamp(expires)))
+		next.AddEvent(cause, keyring.EventClaimCreated, 0, fmt.Sprintf("hand-over %s, until %s", id, clock.Stamp(expires)))
 		return next, nil
 	})
 	if err != nil {

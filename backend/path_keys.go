@@ -244,7 +244,7 @@ func (b *Backend) tryChangeKey(ctx context.Context, c *call, id string) error {
 			return nil, err
 		}
 		cause.Now = k.Now(now)
-		next.Record(cause, keyring.EventKeyUpdated, 0, strings.Join(changed, ", "))
+		next.AddEvent(cause, keyring.EventKeyUpdated, 0, strings.Join(changed, ", "))
 		return next.Remember(cause, k, keyring.Request{Time: cause.Now}), nil
 	})
 	if err != nil {

@@ -176,9 +176,9 @@ func (s *useEvent) recordAnomaly(k *keyring.Key, r *role.Role, c keyring.Cause) 
 	if f.Source != "" {
 		evidence += " (source " + shownSource(f.Source) + ")"
 	}
-	k.Record(c, keyring.EventAnomalyDetected, f.Version, string(f.Kind)+": "+evidence)
+	k.AddEvent(c, keyring.EventAnomalyDetected, f.Version, string(f.Kind)+": "+evidence)
 	if _, has := k.Version(s.version); has && f.Kind == anomaly.EndedVersionUse {
-		k.Record(c, keyring.EventVersionStaleUse, s.version, f.Evidence)
+		k.AddEvent(c, keyring.EventVersionStaleUse, s.version, f.Evidence)
 	}
 	return true
 }

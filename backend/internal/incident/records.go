@@ -25,18 +25,18 @@ type Records struct {
 	mu sync.Mutex
 	// records are the incidents that are not closed, as far as they were needed. listed is set
 	// once that is all of them.
-	records map[string]*record
+	records map[string]*heldIncident
 	listed  bool
 
 	live liveIncidents
 }
 
-// record is an incident that is not closed. mu guards all but working.
-type record struct {
+// heldIncident is an incident that is not closed. mu guards all but working.
+type heldIncident struct {
 	mu sync.Mutex
 	// now is what is stored, never changed in place; nil until it was read.
 	now *Incident
-	// gone is set once the record was removed from Records.records, and must not be used any
+	// gone is set once the incident was removed from Records.records, and must not be used any
 	// more.
 	gone bool
 	// targets are read when they are first needed.
@@ -48,13 +48,13 @@ type record struct {
 
 // NewRecords returns the incidents that s keeps. It touches no storage.
 func NewRecords(s *store.Store) *Records {
-	return &Records{store: s, open: s.Incidents(), closed: s.ClosedIncidents(), parts: s.IncidentParts(), records: map[string]*record{},
+	return &Records{store: s, open: s.Incidents(), closed: s.ClosedIncidents(), parts: s.IncidentParts(), records: map[string]*heldIncident{},
 		live: liveIncidents{byUID: map[string]*liveIncident{}}}
 }
 
-// with calls do with the record of an incident that is not closed, under its lock. The error is
+// with calls do with an incident that is not closed, under its lock. The error is
 // ErrNone, that of do, or a failure of storage.
-func (r *Records) with(ctx context.Context, id string, do func(*record) error) error {
+func (r *Records) with(ctx context.Context, id string, do func(*heldIncident) error) error {
 	rec := r.lock(id)
 	defer rec.mu.Unlock()
 	if rec.now == nil {
@@ -73,14 +73,14 @@ func (r *Records) with(ctx context.Context, id string, do func(*record) error) e
 	return do(rec)
 }
 
-// lock returns the record for an id, locked. It is a new one if there was none, and may hold no
+// lock returns the heldIncident for an id, locked. It is a new one if there was none, and may hold no
 // incident.
-func (r *Records) lock(id string) *record {
+func (r *Records) lock(id string) *heldIncident {
 	for {
 		r.mu.Lock()
 		rec := r.records[id]
 		if rec == nil {
-			rec = &record{working: semaphore.NewWeighted(1)}
+			rec = &heldIncident{working: semaphore.NewWeighted(1)}
 			r.records[id] = rec
 		}
 		r.mu.Unlock()
@@ -92,8 +92,8 @@ func (r *Records) lock(id string) *record {
 	}
 }
 
-// forget removes a record. The caller holds its lock.
-func (r *Records) forget(id string, rec *record) {
+// forget removes an incident from memory. The caller holds its lock.
+func (r *Records) forget(id string, rec *heldIncident) {
 	rec.gone = true
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -104,7 +104,7 @@ func (r *Records) forget(id string, rec *record) {
 
 // put stores next as the new content of rec. After an error either the old or the new one may
 // be stored, and the next use reads it again.
-func (r *Records) put(ctx context.Context, rec *record, next *Incident) error {
+func (r *Records) put(ctx context.Context, rec *heldIncident, next *Incident) error {
 	data, err := next.encode()
 	if err == nil {
 		err = r.open.Put(ctx, next.ID, data)
@@ -121,7 +121,7 @@ func (r *Records) put(ctx context.Context, rec *record, next *Incident) error {
 // error is returned, and then nothing has changed.
 func (r *Records) Change(ctx context.Context, id string, change func(*Incident) error) (*Incident, error) {
 	var after *Incident
-	err := r.with(ctx, id, func(rec *record) error {
+	err := r.with(ctx, id, func(rec *heldIncident) error {
 		next := r.current(rec.now).clone()
 		if err := change(next); err != nil {
 			return err
@@ -139,7 +139,7 @@ func (r *Records) Change(ctx context.Context, id string, change func(*Incident) 
 // of storage, or two for one that is closed.
 func (r *Records) Get(ctx context.Context, id string) (*Incident, error) {
 	var i *Incident
-	err := r.with(ctx, id, func(rec *record) error { i = r.current(rec.now); return nil })
+	err := r.with(ctx, id, func(rec *heldIncident) error { i = r.current(rec.now); return nil })
 	if !errors.Is(err, ErrNone) {
 		return i, err
 	}
@@ -182,7 +182,7 @@ func (r *Records) all(ctx context.Context) ([]string, error) {
 		}
 		for _, id := range ids {
 			// One that was closed in the meantime is no incident any more.
-			if err := r.with(ctx, id, func(*record) error { return nil }); err != nil && !errors.Is(err, ErrNone) && !errors.Is(err, store.ErrDamaged) {
+			if err := r.with(ctx, id, func(*heldIncident) error { return nil }); err != nil && !errors.Is(err, ErrNone) && !errors.Is(err, store.ErrDamaged) {
 				return nil, err
 			}
 		}

@@ -144,7 +144,7 @@ func (r *Register) Close(ctx context.Context, id string, change func(*Incident, 
 		return nil, err
 	}
 	var after *Incident
-	err := r.with(ctx, id, func(rec *record) error {
+	err := r.with(ctx, id, func(rec *heldIncident) error {
 		now := r.store.Now()
 		next := r.current(rec.now).clone()
 		checks := r.Check(next)

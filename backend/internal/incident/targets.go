@@ -106,7 +106,7 @@ func (r *Register) AddReport(ctx context.Context, uid, actor, text string) error
 
 // targetsOf returns the targets of an incident. It reads them from storage only once.
 func (r *Register) targetsOf(ctx context.Context, i *Incident) (targets []Target, err error) {
-	err = r.with(ctx, i.ID, func(rec *record) error {
+	err = r.with(ctx, i.ID, func(rec *heldIncident) error {
 		if rec.targets == nil {
 			if rec.targets, err = r.Targets(ctx, rec.now); err != nil {
 				return err

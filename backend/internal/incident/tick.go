@@ -30,7 +30,7 @@ func (r *Register) Tick(ctx context.Context) error {
 	var failed error
 	for _, id := range ids {
 		goesOn := false
-		err := r.with(ctx, id, func(rec *record) error {
+		err := r.with(ctx, id, func(rec *heldIncident) error {
 			if err := r.tickIncident(ctx, rec); err != nil {
 				return err
 			}
@@ -85,7 +85,7 @@ func (r *Register) Sweep(ctx context.Context) error {
 
 // tickIncident stores how the keys of an incident stand and what of its checklist has passed, if that is
 // new, and sends its unqueued events. The caller holds the lock of rec.
-func (r *Register) tickIncident(ctx context.Context, rec *record) error {
+func (r *Register) tickIncident(ctx context.Context, rec *heldIncident) error {
 	now := r.store.Now()
 	r.live.endTriedBy(rec.now.UID, now)
 	next := r.current(rec.now).clone()
@@ -187,7 +187,7 @@ func (r *Register) dropOrphans(ctx context.Context) error {
 	for _, folder := range folders {
 		uid, orphan := strings.TrimSuffix(folder, "/"), false
 		// Who opens an incident holds its lock from before its parts are stored.
-		err := r.with(ctx, IDOf(uid), func(rec *record) error { orphan = rec.now.UID != uid; return nil })
+		err := r.with(ctx, IDOf(uid), func(rec *heldIncident) error { orphan = rec.now.UID != uid; return nil })
 		switch {
 		case errors.Is(err, ErrNone):
 			orphan = true

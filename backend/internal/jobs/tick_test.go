@@ -233,7 +233,7 @@ func TestAChangeDuringATickDelaysNoRotation(t *testing.T) {
 			}
 			changes++
 			if err := f.keeper.Emit(t.Context(), id, "test", func(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
-				k.Record(c, keyring.EventVersionFirstUsed, 1, "")
+				k.AddEvent(c, keyring.EventVersionFirstUsed, 1, "")
 				return true
 			}); err != nil {
 				t.Error(err)

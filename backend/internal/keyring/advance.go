@@ -56,8 +56,8 @@ func (k *Key) retireDrained(c Cause, v *Version, drained Drained) (changed bool)
 	verdict := drained[v.Number]
 	if verdict.Drained {
 		v.retire(c.Now, "drained: "+verdict.Why)
-		k.Record(c, EventVersionDrained, v.Number, verdict.Why)
-		k.Record(c, v.endEvent(), v.Number, "drained")
+		k.AddEvent(c, EventVersionDrained, v.Number, verdict.Why)
+		k.AddEvent(c, v.endEvent(), v.Number, "drained")
 		return true
 	}
 	wasOpen, reason := v.heldOpen(), notDrained+verdict.Why
@@ -66,7 +66,7 @@ func (k *Key) retireDrained(c Cause, v *Version, drained Drained) (changed bool)
 	}
 	v.Reason = reason
 	if !wasOpen {
-		k.Record(c, EventOverlapExtended, v.Number, fmt.Sprintf("%s; accepted until %s at the latest", reason, clock.Stamp(v.AcceptedUntil)))
+		k.AddEvent(c, EventOverlapExtended, v.Number, fmt.Sprintf("%s; accepted until %s at the latest", reason, clock.Stamp(v.AcceptedUntil)))
 	}
 	return true
 }
@@ -143,7 +143,7 @@ func (k *Key) Block(c Cause, reason string, retry time.Time) *Key {
 	n.RotateAt = retry
 	if n.Blocked != reason {
 		n.Blocked = reason
-		n.Record(c, EventRotationBlocked, 0, reason)
+		n.AddEvent(c, EventRotationBlocked, 0, reason)
 	}
 	return n
 }
@@ -176,7 +176,7 @@ func (k *Key) PutOff(c Cause, reason string, at time.Time) *Key {
 	n.at(pending.Number).PromoteAt = at
 	if reason != "" && n.Blocked != reason {
 		n.Blocked = reason
-		n.Record(c, EventRotationBlocked, pending.Number, reason)
+		n.AddEvent(c, EventRotationBlocked, pending.Number, reason)
 	}
 	return n
 }

@@ -74,7 +74,7 @@ func (k *Key) WithExchange(c Cause, number, got int, from string) *Key {
 		to.HandedTo = append(slices.Clone(v.HandedTo), from)
 	}
 	n.SetFirstRead(got, c.Now)
-	n.Record(c, EventKeyExchanged, number, fmt.Sprintf("for version %d, from %s", got, from))
+	n.AddEvent(c, EventKeyExchanged, number, fmt.Sprintf("for version %d, from %s", got, from))
 	return n
 }
 
@@ -157,7 +157,7 @@ func (k *Key) SetFirstUse(c Cause, number int) bool {
 		v.PromoteAt = c.Now
 	}
 	v.FirstUsedTime = c.Now
-	k.Record(c, EventVersionFirstUsed, number, "")
+	k.AddEvent(c, EventVersionFirstUsed, number, "")
 	return true
 }
 

@@ -75,7 +75,7 @@ func (k *Key) Extend(c Cause, p Policy, version int, by time.Duration) (*Key, er
 	if v.AcceptedUntil.Before(end) {
 		v.AcceptedUntil = end
 	}
-	n.Record(c, EventOverlapExtended, number, fmt.Sprintf("accepted until %s", clock.Stamp(v.AcceptedUntil)))
+	n.AddEvent(c, EventOverlapExtended, number, fmt.Sprintf("accepted until %s", clock.Stamp(v.AcceptedUntil)))
 	return n, nil
 }
 
@@ -120,7 +120,7 @@ func (k *Key) ExtendForSlowWrite(prev *Key, now time.Time) bool {
 			continue
 		}
 		v.AcceptedUntil, v.OverlapEnds = until, ends
-		k.Record(Cause{Now: now, Actor: ActorPeriodic}, EventOverlapExtended, v.Number,
+		k.AddEvent(Cause{Now: now, Actor: ActorPeriodic}, EventOverlapExtended, v.Number,
 			fmt.Sprintf("it took %s to store; accepted until %s", late, clock.Stamp(until)))
 		moved = true
 	}
@@ -165,7 +165,7 @@ func (k *Key) Retire(c Cause, p Policy, version int, drained Drained, force bool
 			return nil, refuse(ErrNotDrained, "version %d of %s is not drained (%s): wait, or set force=true to end it all the same", number, k.Label(), verdict.Why)
 		}
 		reason = "drained: " + verdict.Why
-		n.Record(c, EventVersionDrained, number, verdict.Why)
+		n.AddEvent(c, EventVersionDrained, number, verdict.Why)
 	}
 	reason = cmp.Or(c.Reason, reason)
 	if v.AwaitsRotation() { // its clients have to take the active version from now on
@@ -174,7 +174,7 @@ func (k *Key) Retire(c Cause, p Policy, version int, drained Drained, force bool
 	}
 	v.retire(c.Now, reason)
 	v.OverlapEnds = clock.NoLater(v.OverlapEnds, c.Now)
-	n.Record(c, v.endEvent(), number, reason)
+	n.AddEvent(c, v.endEvent(), number, reason)
 	return n, nil
 }
 

@@ -72,10 +72,10 @@ const (
 	EventKeyExchanged       EventType = "key.exchanged"
 )
 
-// Record adds an event to the history of k, and to its unqueued events, which webhooks get soon
-// after the commit. Beyond their limits both drop their oldest events. Record changes k in
+// AddEvent adds an event to the history of k, and to its unqueued events, which webhooks get soon
+// after the commit. Beyond their limits both drop their oldest events. AddEvent changes k in
 // place.
-func (k *Key) Record(c Cause, t EventType, version int, detail string) {
+func (k *Key) AddEvent(c Cause, t EventType, version int, detail string) {
 	if over := len(k.History) + 1 - HistoryLimit; over > 0 {
 		k.History = slices.Delete(k.History, 0, over)
 	}

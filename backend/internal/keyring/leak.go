@@ -219,7 +219,7 @@ func (k *Key) endLater(c Cause, v *Version, l Leak) {
 		}
 		v.OverlapScopes = scopes
 	}
-	k.Record(c, EventVersionRetiring, v.Number, fmt.Sprintf("leaked, accepted until %s", clock.Stamp(until)))
+	k.AddEvent(c, EventVersionRetiring, v.Number, fmt.Sprintf("leaked, accepted until %s", clock.Stamp(until)))
 }
 
 // supersedeLeaked records version by as the successor of the leaked versions that are still

@@ -140,7 +140,7 @@ func (k *Key) EndLease(c Cause, version int) *Key {
 // removed.
 func (k *Key) Tombstone(c Cause, cleanup Cleanup) *Key {
 	n, c, _ := k.beginTransition(c)
-	n.Record(c, EventKeyDeleted, 0, "")
+	n.AddEvent(c, EventKeyDeleted, 0, "")
 	tomb := &Key{Schema: Schema, ID: n.ID, Name: n.Name, Role: n.Role, CreatedTime: n.CreatedTime, Recorded: n.Recorded,
 		DueMinute: n.DueMinute, Deleted: c.Now, CustomMetadata: n.CustomMetadata, Cleanup: &cleanup, History: n.History[len(n.History)-1:],
 		EventSeq: n.EventSeq, Unqueued: n.Unqueued, UnqueuedDropped: n.UnqueuedDropped, Jobs: n.Jobs, Extra: n.Extra}
@@ -168,5 +168,5 @@ func (k *Key) endFinally(c Cause, v *Version, state State) {
 			other.SupersededBy = v.SupersededBy
 		}
 	}
-	k.Record(c, v.endEvent(), v.Number, fmt.Sprintf("was %s", from))
+	k.AddEvent(c, v.endEvent(), v.Number, fmt.Sprintf("was %s", from))
 }

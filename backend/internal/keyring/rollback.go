@@ -50,7 +50,7 @@ func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
 	}
 	if pending, ok := n.Planned(); ok && !o.RevokeNewer {
 		n.at(pending.Number).retire(c.Now, "rolled back before its promotion")
-		n.Record(c, EventVersionRetired, pending.Number, "rolled back before its promotion")
+		n.AddEvent(c, EventVersionRetired, pending.Number, "rolled back before its promotion")
 	}
 	if o.RevokeNewer {
 		n.revokeNewer(c, target, previous.Number)
@@ -67,7 +67,7 @@ func (k *Key) Rollback(c Cause, p Policy, o RollbackOptions) (*Key, error) {
 	if hasPrevious {
 		from = fmt.Sprintf("version %d", previous.Number)
 	}
-	n.Record(c, EventKeyRolledBack, target, "from "+from)
+	n.AddEvent(c, EventKeyRolledBack, target, "from "+from)
 	n.makeActive(c, p, target, RotateOptions{Overlap: o.Overlap})
 	n.restartSchedule(c.Now)
 	n.prune(c.Now, p.MaxVersions)
@@ -136,6 +136,6 @@ func (k *Key) revokeNewer(c Cause, target, previous int) {
 			continue
 		}
 		v.end(StateRevoked, c.Now, "revoked by a rollback")
-		k.Record(c, v.endEvent(), v.Number, fmt.Sprintf("rolled back to version %d", target))
+		k.AddEvent(c, v.endEvent(), v.Number, fmt.Sprintf("rolled back to version %d", target))
 	}
 }

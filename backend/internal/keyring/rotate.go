@@ -50,7 +50,7 @@ func Create(k Key, c Cause, p Policy, m Material, secondary ...Material) *Key {
 		k.ExpiryWarned, _ = k.expirySteps(c.Now) // whoever makes a key for a day needs no warning
 	}
 	n := &k
-	n.Record(c, EventKeyCreated, 0, "")
+	n.AddEvent(c, EventKeyCreated, 0, "")
 	for _, other := range secondary {
 		n.append(c, other)
 	}
@@ -204,7 +204,7 @@ func (k *Key) append(c Cause, m Material) int {
 		Number: number, State: StatePending, Digest: m.Digest, Sealed: m.Sealed, SealedForClaim: m.SealedForClaim, CreatedTime: c.Now,
 		CreatedBy: c.Actor, CreatedByID: cmp.Or(c.EntityID, c.Accessor),
 	})
-	k.Record(c, EventVersionCreated, number, "")
+	k.AddEvent(c, EventVersionCreated, number, "")
 	return number
 }
 
@@ -238,7 +238,7 @@ func (k *Key) makeActive(c Cause, p Policy, number int, o RotateOptions) {
 	if first && p.VersionTTL > 0 && !k.Leased() {
 		v.ExpireTime = c.Now.Add(p.VersionTTL)
 	}
-	k.Record(c, EventVersionActivated, number, "")
+	k.AddEvent(c, EventVersionActivated, number, "")
 }
 
 // supersede begins the overlap of v, which is replaced by version by, or retires v if the
@@ -267,11 +267,11 @@ func (k *Key) supersede(c Cause, p Policy, v *Version, by int, o RotateOptions) 
 	v.OverlapEnds = clock.NoLater(v.OverlapEnds, v.AcceptedUntil)
 	if !v.AcceptedUntil.After(c.Now) {
 		v.retire(v.AcceptedUntil, "superseded with no overlap")
-		k.Record(c, EventVersionRetired, v.Number, fmt.Sprintf("superseded by version %d with no overlap", by))
+		k.AddEvent(c, EventVersionRetired, v.Number, fmt.Sprintf("superseded by version %d with no overlap", by))
 		return
 	}
 	v.State = StateRetiring
-	k.Record(c, EventVersionRetiring, v.Number, fmt.Sprintf("superseded by version %d, accepted until %s", by, clock.Stamp(v.AcceptedUntil)))
+	k.AddEvent(c, EventVersionRetiring, v.Number, fmt.Sprintf("superseded by version %d, accepted until %s", by, clock.Stamp(v.AcceptedUntil)))
 }
 
 // endOlder retires all retiring versions, and a pending one other than by, so that only version
@@ -289,7 +289,7 @@ func (k *Key) endOlder(c Cause, by int) {
 func (k *Key) retireEarly(c Cause, v *Version, reason string) {
 	v.retire(c.Now, reason)
 	v.OverlapEnds = clock.NoLater(v.OverlapEnds, c.Now)
-	k.Record(c, v.endEvent(), v.Number, reason)
+	k.AddEvent(c, v.endEvent(), v.Number, reason)
 }
 
 // makeRoom checks that one more version can be accepted without exceeding p.MaxAccepted. With

@@ -86,7 +86,7 @@ func (k *Key) CatchUp(c Cause, p Policy, export *Key, giveBack bool) (*Key, Caug
 	if !m.giveBack {
 		applied = "restricted as on " + clock.Stamp(export.Recorded)
 	}
-	m.k.Record(m.c, EventKeyUpdated, 0, applied)
+	m.k.AddEvent(m.c, EventKeyUpdated, 0, applied)
 	m.k.prune(m.c.Now, p.MaxVersions)
 	return m.k, m.CaughtUp
 }
@@ -169,7 +169,7 @@ func (m *merge) versions(deleted bool) {
 			adopted = append(adopted, w)
 		case w.Number == 0 && !deleted && !v.CreatedTime.After(m.saved) && (v.AcceptedAt(m.c.Now) || v.RestorableAt(m.c.Now)):
 			v.end(StateRevoked, m.saved, "had ended before a snapshot was restored") // the export has forgotten it
-			k.Record(m.c, v.endEvent(), v.Number, v.Reason)
+			k.AddEvent(m.c, v.endEvent(), v.Number, v.Reason)
 			m.take("version %d is %s", v.Number, v.State)
 		}
 	}
@@ -242,7 +242,7 @@ func (m *merge) adopt(w Version) {
 	}
 	*v = w
 	if v.State.Ended() && was.State != StateUnknown {
-		k.Record(m.c, v.endEvent(), v.Number, v.Reason)
+		k.AddEvent(m.c, v.endEvent(), v.Number, v.Reason)
 	}
 	if v.State != StateActive && v.State != StatePending {
 		return

@@ -225,7 +225,7 @@ func TestUnknownFieldsSurviveAtEveryDepth(t *testing.T) {
 		t.Fatal(err)
 	}
 	next := k.Remember(keyring.Cause{}, nil, keyring.Request{ID: "y", Time: k.CreatedTime})
-	next.Record(keyring.Cause{Now: k.CreatedTime}, keyring.EventKeyUpdated, 0, "")
+	next.AddEvent(keyring.Cause{Now: k.CreatedTime}, keyring.EventKeyUpdated, 0, "")
 	data, err := json.Marshal(next)
 	if err != nil {
 		t.Fatal(err)

@@ -72,7 +72,7 @@ func (k *Key) beginTransition(c Cause) (n *Key, at Cause, changed bool) {
 				reason = "version_ttl reached"
 			}
 			v.retire(end, reason)
-			n.Record(periodic, v.endEvent(), v.Number, reason)
+			n.AddEvent(periodic, v.endEvent(), v.Number, reason)
 			changed = true
 		}
 		if v.State == StateRetired && (v.Watched || len(v.Sealed) > 0) && !c.Now.Before(v.RestorableUntil) {
@@ -93,9 +93,9 @@ func (k *Key) recordExpiry(c Cause) bool {
 	}
 	k.ExpiryWarned = last
 	if k.ExpiredAt(c.Now) {
-		k.Record(c, EventKeyExpired, 0, "expire_time was "+clock.Stamp(k.ExpireTime))
+		k.AddEvent(c, EventKeyExpired, 0, "expire_time was "+clock.Stamp(k.ExpireTime))
 	} else {
-		k.Record(c, EventKeyExpiring, 0, "expire_time is "+clock.Stamp(k.ExpireTime))
+		k.AddEvent(c, EventKeyExpiring, 0, "expire_time is "+clock.Stamp(k.ExpireTime))
 	}
 	return true
 }

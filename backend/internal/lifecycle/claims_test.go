@@ -92,7 +92,7 @@ func TestAHandoverStaysUntilItsEventIsCopied(t *testing.T) {
 	w.run(24*time.Hour+10*time.Minute, nil)
 	for range 2 * keyring.UnqueuedLimit {
 		if err := w.keeper.Emit(t.Context(), id, "test", func(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
-			k.Record(c, keyring.EventAnomalyDetected, 2, "")
+			k.AddEvent(c, keyring.EventAnomalyDetected, 2, "")
 			return true
 		}); err != nil {
 			t.Fatal(err)

@@ -119,7 +119,7 @@ func TestTheLastTransitionsAreToldWhereMoreIsOwedThanFits(t *testing.T) {
 		reason := strings.Repeat("x", 256)
 		if err := w.keeper.Emit(t.Context(), id, "test", func(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
 			c.Reason = reason
-			k.Record(c, keyring.EventAnomalyDetected, 1, strings.Repeat("y", i*4))
+			k.AddEvent(c, keyring.EventAnomalyDetected, 1, strings.Repeat("y", i*4))
 			return true
 		}); err != nil {
 			t.Fatal(err)
@@ -156,7 +156,7 @@ func TestWhoChangesAKeyFasterThanItIsToldPays(t *testing.T) {
 	id := w.create(lifecycle.Spec{Name: "client"}).Key.ID
 	for range 3 * keyring.UnqueuedLimit {
 		if err := w.keeper.Emit(t.Context(), id, "test", func(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
-			k.Record(c, keyring.EventAnomalyDetected, 1, "")
+			k.AddEvent(c, keyring.EventAnomalyDetected, 1, "")
 			return true
 		}); err != nil {
 			t.Fatal(err)
@@ -185,7 +185,7 @@ func TestWhatIsOnlyLateIsToldByTheNextTick(t *testing.T) {
 	id := w.create(lifecycle.Spec{Name: "client"}).Key.ID
 	w.clock.Advance(time.Hour)
 	if err := w.keeper.Emit(t.Context(), id, "test", func(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
-		k.Record(c, keyring.EventAnomalyDetected, 1, "")
+		k.AddEvent(c, keyring.EventAnomalyDetected, 1, "")
 		return true
 	}); err != nil {
 		t.Fatal(err)

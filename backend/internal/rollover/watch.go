@@ -64,7 +64,7 @@ func (w *Watch) Amend(ctx context.Context, prev, next *keyring.Key, r *role.Role
 	c := keyring.Cause{Now: next.Now(now), Actor: keyring.ActorPeriodic}
 	if at := upcoming(next, r, c.Now); clock.Reached(at, c.Now) {
 		next.Announced = at.Add(r.Notify())
-		next.Record(c, keyring.EventRotationUpcoming, 0, "planned for "+clock.Stamp(next.Announced))
+		next.AddEvent(c, keyring.EventRotationUpcoming, 0, "planned for "+clock.Stamp(next.Announced))
 	}
 	if next.Leased() {
 		return
@@ -157,7 +157,7 @@ func recordProgress(k *keyring.Key, v *keyring.Version, r *role.Role, use Known,
 	lagging := slices.DeleteFunc(slices.Clone(report.Laggards), func(l Laggard) bool { return !l.counts })
 	if point > v.Reminded && len(lagging) > 0 {
 		detail := fmt.Sprintf("%d%% of the overlap is over; still on version %d: %s", point, v.Number, laggardNames(lagging))
-		k.Record(c, keyring.EventRolloverReminder, v.Number, detail)
+		k.AddEvent(c, keyring.EventRolloverReminder, v.Number, detail)
 	}
 	if look > 0 && len(report.Laggards) == 0 {
 		look = max(look, lookAgainAfter)
@@ -197,7 +197,7 @@ func (w *Watch) recordEnd(ctx context.Context, k *keyring.Key, v *keyring.Versio
 	switch {
 	case report.Status == Failed || report.refused || report.aboutToFail:
 		v.Health = string(Failed)
-		k.Record(c, keyring.EventRolloverFailed, v.Number, strings.Join(report.Evidence, "; "))
+		k.AddEvent(c, keyring.EventRolloverFailed, v.Number, strings.Join(report.Evidence, "; "))
 	case report.Status != OnTrack:
 		v.Health = string(report.Status)
 	default:
@@ -217,7 +217,7 @@ func (w *Watch) recordCompleted(ctx context.Context, k *keyring.Key, v *keyring.
 	}
 	if w.Uses.Drained(ctx, with, v.Number, min(r.DrainQuietPeriod, improveAfter(v)), c.Now).Drained {
 		v.Health, v.JudgedAtPercent = "", 0
-		k.Record(c, keyring.EventRolloverCompleted, v.Number, strings.Join(report.Evidence, "; "))
+		k.AddEvent(c, keyring.EventRolloverCompleted, v.Number, strings.Join(report.Evidence, "; "))
 	}
 }
 
@@ -240,7 +240,7 @@ func recordHealth(k *keyring.Key, v *keyring.Version, c keyring.Cause, report Re
 	v.Health, v.HealthTime = string(report.Status), c.Now
 	events := map[Status]keyring.EventType{Stalled: keyring.EventRolloverStalled, AtRisk: keyring.EventRolloverAtRisk, Failed: keyring.EventRolloverFailed}
 	if event, bad := events[report.Status]; bad {
-		k.Record(c, event, v.Number, strings.Join(report.Evidence, "; "))
+		k.AddEvent(c, event, v.Number, strings.Join(report.Evidence, "; "))
 	}
 	return true
 }

@@ -74,7 +74,7 @@ func (t *Tracker) drained(k *keyring.Key, number int, quiet time.Duration, from,
 	s := t.shard(k.ID)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	known := &record{since: s.since}
+	known := &keyUse{since: s.since}
 	if r, tracked := s.keys.Peek(k.ID); tracked {
 		known = r
 	}

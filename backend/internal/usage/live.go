@@ -42,7 +42,7 @@ func (t *Tracker) takeUnflushed(keyID string) page.Delta {
 }
 
 // moveUnflushed moves the counts that no page has yet into d.
-func (r *record) moveUnflushed(d page.Delta) {
+func (r *keyUse) moveUnflushed(d page.Delta) {
 	for number, v := range r.versions {
 		for name, src := range v.sources {
 			if src.unflushed.Count == 0 && src.unflushed.Refused == 0 && len(src.unflushed.Networks) == 0 {

@@ -163,7 +163,7 @@ func TestADamagedRecordHarmsNoOther(t *testing.T) {
 func TestHoursOfIdleKeysGo(t *testing.T) {
 	t.Parallel()
 	d, tracker, b := drawered()
-	record := func() string {
+	keyUse := func() string {
 		t.Helper()
 		return string(recordsOf(t, d[page.Root])["idle"])
 	}
@@ -173,11 +173,11 @@ func TestHoursOfIdleKeysGo(t *testing.T) {
 		if err := b.Flush(t.Context(), at, 2*time.Hour); err != nil {
 			t.Fatal(err)
 		}
-		return record()
+		return keyUse()
 	}
 	first := used(noon)
 	if !strings.Contains(first, `"h"`) || used(noon.Add(90*time.Minute)) != first || used(noon.Add(2*time.Hour)) != first {
-		t.Errorf("it was\n%s\nand is\n%s", first, record())
+		t.Errorf("it was\n%s\nand is\n%s", first, keyUse())
 	}
 	if later := used(noon.Add(3 * time.Hour)); strings.Contains(later, `"h"`) || !strings.Contains(later, `"t"`) {
 		t.Errorf("after the retention it is %s", later)
@@ -299,7 +299,7 @@ func TestAMonthOf100000KeysIsBounded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		record := recordsOf(t, stored)[""]
+		keyUse := recordsOf(t, stored)[""]
 		ids := make([]string, keys)
 		for i := range ids {
 			ids[i] = fmt.Sprintf("key%09d", i)
@@ -307,7 +307,7 @@ func TestAMonthOf100000KeysIsBounded(t *testing.T) {
 		// The pages are split as flushes would do it.
 		var store func(name string, ids []string)
 		store = func(name string, ids []string) {
-			if len(ids)*(len(`"key000000000":,`)+len(record)) > page.SplitSize {
+			if len(ids)*(len(`"key000000000":,`)+len(keyUse)) > page.SplitSize {
 				halves := map[string][]string{}
 				for _, id := range ids {
 					half := page.Bits(id)[:len(strings.TrimPrefix(name, page.Root))+1]
@@ -323,7 +323,7 @@ func TestAMonthOf100000KeysIsBounded(t *testing.T) {
 				if i > 0 {
 					text = append(text, ',')
 				}
-				text = fmt.Appendf(text, `%q:%s`, id, record)
+				text = fmt.Appendf(text, `%q:%s`, id, keyUse)
 			}
 			d[name] = append(text, "}}"...)
 		}

@@ -101,7 +101,7 @@ type Tracker struct {
 // shard holds the keys whose ids hash to it.
 type shard struct {
 	mu   sync.Mutex
-	keys *simplelru.LRU[string, *record]
+	keys *simplelru.LRU[string, *keyUse]
 	// weight is the sum of the weights of keys.
 	weight int
 	// dirty has the ids of the keys in keys with counts that no page has yet. orphans has such
@@ -114,8 +114,8 @@ type shard struct {
 	since time.Time
 }
 
-// record is what memory knows of the use of one key.
-type record struct {
+// keyUse is what memory knows of the use of one key.
+type keyUse struct {
 	// since is the time from which on no use is missing.
 	since    time.Time
 	versions map[int]*version
@@ -150,7 +150,7 @@ type Counts struct {
 func New(now time.Time) *Tracker {
 	t := &Tracker{seed: maphash.MakeSeed(), start: now}
 	for i := range t.shards {
-		keys := lrucache.Unlocked[string, *record](maxKeys, nil) // makeRoom bounds it before that
+		keys := lrucache.Unlocked[string, *keyUse](maxKeys, nil) // makeRoom bounds it before that
 		t.shards[i].keys, t.shards[i].since = keys, now
 		t.shards[i].dirty, t.shards[i].orphans = map[string]struct{}{}, map[string]page.Delta{}
 	}
@@ -171,7 +171,7 @@ func (t *Tracker) Add(now time.Time, keyID string, number int, source string, n 
 	r, ok := s.keys.Get(keyID)
 	if !ok {
 		// The key was not used since s.since, or it would be there.
-		r = &record{since: s.since, versions: map[int]*version{}, weight: 1}
+		r = &keyUse{since: s.since, versions: map[int]*version{}, weight: 1}
 		s.keys.Add(keyID, r)
 		s.weight++
 	}
@@ -261,9 +261,9 @@ func (s *Source) add(now time.Time, n Counts) {
 	s.LastUsed = clock.Later(s.LastUsed, now)
 }
 
-// newVersion adds a version to the record. A full record drops its lowest version for it,
+// newVersion adds a version to the use of a key. A full one drops its lowest version for it,
 // unless the new one is lower still.
-func (r *record) newVersion(number int) *version {
+func (r *keyUse) newVersion(number int) *version {
 	if len(r.versions) >= maxVersions {
 		lowest := number
 		for n := range r.versions {
@@ -284,7 +284,7 @@ func (r *record) newVersion(number int) *version {
 // newSource returns the entry that counts a source without one of its own, and the name of that
 // entry: the source's own name while there is room, else Other. Under Other it keeps the hashes
 // of accepted sources, so that Drained can tell them apart.
-func (t *Tracker) newSource(r *record, v *version, name string, accepted bool) (*Source, string) {
+func (t *Tracker) newSource(r *keyUse, v *version, name string, accepted bool) (*Source, string) {
 	before := v.weight()
 	if len(v.sources) >= page.MaxSources {
 		hash := t.hash(name)

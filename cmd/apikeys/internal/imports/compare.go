@@ -100,7 +100,7 @@ func (f *File) compare() error {
 		return err
 	}
 	seen := make(hashSet, min(size/64+1, maxSieve)) // one bit for each byte of the file, and so many bits for each row
-	err = f.each(func(r record) {
+	err = f.each(func(r rawRow) {
 		for _, m := range hashesOf(r) {
 			if !seen.add(m) {
 				c.shared[m] = nil // perhaps in several rows
@@ -109,7 +109,7 @@ func (f *File) compare() error {
 		c.describe(f, r)
 	})
 	if err == nil && len(c.shared) > 0 {
-		err = f.each(func(r record) {
+		err = f.each(func(r rawRow) {
 			for _, m := range hashesOf(r) {
 				if rows, suspect := c.shared[m]; suspect && len(rows) < maxTwins && !slices.Contains(rows, r.line) {
 					c.shared[m] = append(rows, r.line)
@@ -133,7 +133,7 @@ func (s hashSet) add(m hash) bool {
 }
 
 // describe records in c and f what a row shows about the columns: dates, names, keys, roles and states.
-func (c *comparison) describe(f *File, r record) {
+func (c *comparison) describe(f *File, r rawRow) {
 	for _, field := range []string{FieldCreated, FieldExpires} {
 		c.orders[field] = c.orders[field].and(orderOf(r.cells[field]))
 	}
@@ -165,9 +165,9 @@ func (c *comparison) describe(f *File, r record) {
 
 // each calls look for each row, and Options.Each with their number so far, whose error it returns. An
 // error of the file ends it without one: reading the rows later returns that again.
-func (f *File) each(look func(record)) error {
+func (f *File) each(look func(rawRow)) error {
 	n := 0
-	for r, err := range f.records() {
+	for r, err := range f.rawRows() {
 		if err != nil {
 			return nil //nolint:nilerr // as described
 		}
@@ -184,7 +184,7 @@ func (f *File) each(look func(record)) error {
 func isForeign(r rune) bool { return r >= utf8.RuneSelf }
 
 // hashesOf returns the hashes of a row.
-func hashesOf(r record) []hash {
+func hashesOf(r rawRow) []hash {
 	if r.fault != "" {
 		return nil
 	}

@@ -24,19 +24,19 @@ const (
 )
 
 // jsonLines reads an object on each line. A broken line does not affect the others.
-func (f *File) jsonLines(text *bufio.Reader) records {
-	return func(yield func(record, error) bool) {
+func (f *File) jsonLines(text *bufio.Reader) rawRows {
+	return func(yield func(rawRow, error) bool) {
 		lines := tableLines{in: text}
 		for {
 			line, err := lines.next()
-			r := record{line: lines.number}
+			r := rawRow{line: lines.number}
 			switch {
 			case errors.Is(err, io.EOF):
 				return
 			case errors.Is(err, errLong):
 				r.fault = "the line is longer than 1 MB"
 			case err != nil:
-				yield(record{}, err)
+				yield(rawRow{}, err)
 				return
 			case strings.TrimSpace(line) == "", preamble.FindString(line) != "":
 				continue
@@ -72,7 +72,7 @@ func withoutComma(line string) string { return strings.TrimSuffix(strings.TrimSp
 type document struct {
 	f       *File
 	decoder *json.Decoder
-	yield   func(record, error) bool
+	yield   func(rawRow, error) bool
 	// entries is the number of rows so far. done means that no more are wanted.
 	entries int
 	done    bool
@@ -82,8 +82,8 @@ type document struct {
 
 // jsonRows reads a list of objects, an object that has such a list, such as {"items": [...]}, or
 // several of them in a row.
-func (f *File) jsonRows(text *bufio.Reader) records {
-	return func(yield func(record, error) bool) {
+func (f *File) jsonRows(text *bufio.Reader) rawRows {
+	return func(yield func(rawRow, error) bool) {
 		head, _ := text.Peek(headBytes)
 		_, _ = text.Discard(len(preamble.Find(head)))
 		d := &document{f: f, decoder: json.NewDecoder(text), yield: yield}
@@ -94,11 +94,11 @@ func (f *File) jsonRows(text *bufio.Reader) records {
 		switch {
 		case d.done, errors.Is(err, io.EOF) && d.entries > 0:
 		case errors.Is(err, io.EOF) && len(d.others) > 0:
-			yield(record{}, f.noEntries(d.others))
+			yield(rawRow{}, f.noEntries(d.others))
 		case errors.Is(err, io.EOF):
-			yield(record{}, errors.New("the JSON has no list of customers"))
+			yield(rawRow{}, errors.New("the JSON has no list of customers"))
 		default:
-			yield(record{}, d.broken(err))
+			yield(rawRow{}, d.broken(err))
 		}
 	}
 }
@@ -202,11 +202,11 @@ func (d *document) look(entry any) {
 
 // emit calls yield with the rows of an entry. listed means that it is one of a list.
 func (d *document) emit(entry any, listed bool) {
-	var rows []record
+	var rows []rawRow
 	if object, _ := entry.(map[string]any); isKubernetesSecret(object) {
 		rows = d.f.secretRows(object, listed)
 	} else {
-		rows = []record{d.f.entry(entry, 0)}
+		rows = []rawRow{d.f.entry(entry, 0)}
 	}
 	for _, r := range rows {
 		d.entries++
@@ -254,17 +254,17 @@ func flat(object map[string]any) (header, cells []string) {
 }
 
 // entry returns the row for an object.
-func (f *File) entry(entry any, n int) record {
+func (f *File) entry(entry any, n int) rawRow {
 	object, ok := entry.(map[string]any)
 	if !ok {
-		return record{line: n, fault: "this entry is not an object with names and values"}
+		return rawRow{line: n, fault: "this entry is not an object with names and values"}
 	}
 	if p := f.profileOf(shapeOf(object)); p != nil {
 		return f.profiled(p, object, n)
 	}
 	header, cells := flat(object)
 	if places := f.find(header); f.isHeader(places) {
-		return record{line: n, cells: f.cells(header, cells, places)}
+		return rawRow{line: n, cells: f.cells(header, cells, places)}
 	}
 	var keys []map[string]string
 	for _, k := range f.keysIn(object, "") {
@@ -282,7 +282,7 @@ func (f *File) entry(entry any, n int) record {
 		keys = append(keys, f.cells(names, texts, f.placesBelow(names, own, k.path)))
 	}
 	if len(keys) == 0 {
-		return record{line: n, cells: f.cells(header, cells, f.find(header))}
+		return rawRow{line: n, cells: f.cells(header, cells, f.find(header))}
 	}
 	return f.joined(n, keys)
 }

@@ -196,7 +196,7 @@ func metadataName(column string) string {
 	if plainMetadata.MatchString(column) {
 		return column
 	}
-	return keyNameOf(record{cells: map[string]string{FieldName: column}})
+	return keyNameOf(rawRow{cells: map[string]string{FieldName: column}})
 }
 
 // oneLine returns a list that has a line for each item in a single line.

@@ -82,16 +82,16 @@ func (c *kong) join() {
 	}
 }
 
-func (f *File) kongRows(text *bufio.Reader) records {
-	return func(yield func(record, error) bool) {
+func (f *File) kongRows(text *bufio.Reader) rawRows {
+	return func(yield func(rawRow, error) bool) {
 		data, err := readYAML(text)
 		if err != nil {
-			yield(record{}, err)
+			yield(rawRow{}, err)
 			return
 		}
 		var c kong
 		if err := yaml.Unmarshal(data, &c); err != nil {
-			yield(record{}, errYAML)
+			yield(rawRow{}, errYAML)
 			return
 		}
 		c.join()
@@ -105,10 +105,10 @@ func (f *File) kongRows(text *bufio.Reader) records {
 }
 
 // consumer returns a consumer with its keys as a row.
-func (f *File) consumer(c *kongConsumer, n int) record {
+func (f *File) consumer(c *kongConsumer, n int) rawRow {
 	name := cmp.Or(c.Username, c.CustomID)
 	if len(c.Keys) == 0 {
-		return record{line: n, cells: map[string]string{FieldName: name}, fault: "this consumer has no key"}
+		return rawRow{line: n, cells: map[string]string{FieldName: name}, fault: "this consumer has no key"}
 	}
 	_, noEnd := f.o.Columns[FieldExpires]
 	var keys []map[string]string

@@ -31,7 +31,7 @@ func decodeSecret(secret map[string]any) map[string]any {
 
 // secretRows returns the customers in a Secret, without their numbers. Kong's ingress controller has a Secret for each key, and Envoy
 // Gateway one with a key for each client. Nothing marks the latter, so it is read only if it is alone: among others it may have any password.
-func (f *File) secretRows(secret map[string]any, listed bool) (rows []record) {
+func (f *File) secretRows(secret map[string]any, listed bool) (rows []rawRow) {
 	values := decodeSecret(secret)
 	about, _ := secret["metadata"].(map[string]any)
 	labels, _ := about["labels"].(map[string]any)
@@ -44,14 +44,14 @@ func (f *File) secretRows(secret map[string]any, listed bool) (rows []record) {
 		header, cells := flat(map[string]any{"data": values, "metadata": map[string]any{"name": about["name"], "namespace": about["namespace"]}})
 		places := f.findBy(&profile{columns: map[string]string{FieldName: "metadata.name", FieldKey: "data.key"}}, header)
 		f.hide(header, 0, places)
-		return []record{{cells: f.cells(header, cells, places)}}
+		return []rawRow{{cells: f.cells(header, cells, places)}}
 	case listed, kind != "", textOf(secret["type"]) != "" && secret["type"] != "Opaque":
-		return []record{{cells: map[string]string{FieldName: textOf(about["name"])}, fault: "this Secret is no key-auth credential of Kong, and its " +
+		return []rawRow{{cells: map[string]string{FieldName: textOf(about["name"])}, fault: "this Secret is no key-auth credential of Kong, and its " +
 			"values in base64 may be any passwords: export with -l konghq.com/credential=key-auth or, for Envoy Gateway, the Secret of the clients alone"}}
 	}
 	f.System = System{Name: "Envoy Gateway"}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		rows = append(rows, record{cells: map[string]string{FieldName: name, FieldKey: textOf(values[name])}})
+		rows = append(rows, rawRow{cells: map[string]string{FieldName: name, FieldKey: textOf(values[name])}})
 	}
 	return rows
 }

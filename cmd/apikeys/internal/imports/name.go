@@ -63,7 +63,7 @@ func KeyName(original string) string {
 
 // keyNameOf returns the name of the key for a row. If the customer's name is in another script, that is its
 // number, else its address, else a hash of the name, which is the same in each import.
-func keyNameOf(r record) string {
+func keyNameOf(r rawRow) string {
 	original := nameIn(r)
 	if name := KeyName(original); name != "" || !strings.ContainsFunc(original, unicode.IsLetter) {
 		return name

@@ -104,11 +104,11 @@ func isAttributes(value any) bool {
 
 // joined returns the keys of one customer as a row. It leaves out those that are blocked or over, as
 // long as another one is left.
-func (f *File) joined(n int, keys []map[string]string) record {
+func (f *File) joined(n int, keys []map[string]string) rawRow {
 	if valid := slices.DeleteFunc(slices.Clone(keys), f.isOver); len(valid) > 0 {
 		keys = valid
 	}
-	r := record{line: n, cells: keys[0]}
+	r := rawRow{line: n, cells: keys[0]}
 	var second, ends []string
 	for _, k := range keys {
 		for _, key := range secondKeys(k[FieldKey] + "\n" + k[FieldSecond]) {

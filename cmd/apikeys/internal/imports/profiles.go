@@ -133,10 +133,10 @@ func (f *finder) findBy(p *profile, header []string) map[string]int {
 }
 
 // profiled returns the row for a customer in the export of a known system.
-func (f *File) profiled(p *profile, object map[string]any, n int) record {
+func (f *File) profiled(p *profile, object map[string]any, n int) rawRow {
 	f.System = p.System
 	if p.refusal != "" {
-		return record{line: n, fault: p.refusal}
+		return rawRow{line: n, fault: p.refusal}
 	}
 	header, cells := flat(object)
 	var keys []map[string]string
@@ -155,7 +155,7 @@ func (f *File) profiled(p *profile, object map[string]any, n int) record {
 		}
 	}
 	if len(keys) == 0 {
-		return record{line: n, cells: f.cells(header, cells, f.findBy(p, header))}
+		return rawRow{line: n, cells: f.cells(header, cells, f.findBy(p, header))}
 	}
 	return f.joined(n, keys)
 }

@@ -126,15 +126,15 @@ type File struct {
 	listed  map[string]bool
 
 	in    io.ReadSeeker
-	read  func(text *bufio.Reader) records
+	read  func(text *bufio.Reader) rawRows
 	known *comparison
 }
 
-// records are the rows of a file with their text unchanged. An error ends them.
-type records = iter.Seq2[record, error]
+// rawRows are the rows of a file with their text unchanged. An error ends them.
+type rawRows = iter.Seq2[rawRow, error]
 
-// record is a row. Its cells have the names of Fields and of metadata.
-type record struct {
+// rawRow is a row. Its cells have the names of Fields and of metadata.
+type rawRow struct {
 	line  int
 	cells map[string]string
 	fault string
@@ -213,15 +213,15 @@ func (f *File) text() (*bufio.Reader, error) {
 	return text, nil
 }
 
-// records returns the rows of the file from its beginning.
-func (f *File) records() records {
-	return func(yield func(record, error) bool) {
+// rawRows returns the rows of the file from its beginning.
+func (f *File) rawRows() rawRows {
+	return func(yield func(rawRow, error) bool) {
 		text, err := f.text()
 		if err != nil {
-			yield(record{}, err)
+			yield(rawRow{}, err)
 			return
 		}
-		f.read(text)(func(r record, err error) bool {
+		f.read(text)(func(r rawRow, err error) bool {
 			bare(r.cells)
 			return yield(r, err)
 		})
@@ -232,7 +232,7 @@ func (f *File) records() records {
 func (f *File) Rows() iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		found := false
-		for r, err := range f.records() {
+		for r, err := range f.rawRows() {
 			if err != nil {
 				yield(Row{}, err)
 				return
@@ -248,8 +248,8 @@ func (f *File) Rows() iter.Seq2[Row, error] {
 	}
 }
 
-// row returns a record as a Row.
-func (f *File) row(r record) Row {
+// row returns a raw row as a Row.
+func (f *File) row(r rawRow) Row {
 	original := nameIn(r)
 	row := Row{Line: r.line, Original: original, Name: keyNameOf(r), Role: cmp.Or(strings.TrimSpace(r.cells[FieldRole]), f.o.Role), Fault: r.fault}
 	if row.Fault != "" {
@@ -277,7 +277,7 @@ func (f *File) row(r record) Row {
 }
 
 // nameIn returns the name of the customer on one line, without control characters.
-func nameIn(r record) string {
+func nameIn(r rawRow) string {
 	return strings.Map(func(c rune) rune {
 		if unicode.IsControl(c) {
 			return -1
@@ -288,7 +288,7 @@ func nameIn(r record) string {
 
 // shared returns the place of an earlier row that is the same, or else a fault that names the other
 // rows with the same name or key.
-func (f *File) shared(r record, name string) (repeats int, fault string) {
+func (f *File) shared(r rawRow, name string) (repeats int, fault string) {
 	unit := strings.ToLower(f.Unit)
 	same := f.known.twins(rowHash(r.cells), r.line)
 	others := func(m hash) []int {

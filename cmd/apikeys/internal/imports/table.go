@@ -44,7 +44,7 @@ func (f *File) openTable(head string) error {
 			open := func() {
 				f.Kind, f.Unit, f.Separator = "a table with "+separators[separator], "Row", separator
 				f.describe(header, places)
-				f.read = func(text *bufio.Reader) records { return tableRows(text, separator, above, header, places) }
+				f.read = func(text *bufio.Reader) rawRows { return tableRows(text, separator, above, header, places) }
 			}
 			if f.isHeader(places) {
 				open()
@@ -161,8 +161,8 @@ func (f *File) describe(header []string, places map[string]int) {
 
 // tableRows returns the rows below the header. above is the number of rows before the
 // header.
-func tableRows(text *bufio.Reader, separator rune, above int, header []string, places map[string]int) records {
-	return func(yield func(record, error) bool) {
+func tableRows(text *bufio.Reader, separator rune, above int, header []string, places map[string]int) rawRows {
+	return func(yield func(rawRow, error) bool) {
 		lines := tableLines{in: text, separator: separator}
 		for range above + 1 {
 			if _, _, err := lines.row(); err != nil && !isFault(err) {
@@ -172,7 +172,7 @@ func tableRows(text *bufio.Reader, separator rune, above int, header []string, p
 		lines.places = places
 		for {
 			cells, line, err := lines.row()
-			r := record{line: lines.rows, cells: map[string]string{}}
+			r := rawRow{line: lines.rows, cells: map[string]string{}}
 			switch {
 			case errors.Is(err, io.EOF):
 				return
@@ -182,7 +182,7 @@ func tableRows(text *bufio.Reader, separator rune, above int, header []string, p
 					r.fault = fmt.Sprintf("%s (line %d of the text)", r.fault, line)
 				}
 			case err != nil:
-				yield(record{}, err)
+				yield(rawRow{}, err)
 				return
 			case filled(cells) == 0, slices.Equal(cells, header): // several tables in one file have several headers
 				continue
@@ -192,7 +192,7 @@ func tableRows(text *bufio.Reader, separator rune, above int, header []string, p
 					r.cells[field] = cells[i]
 				}
 				if len(r.cells[field]) > maxField {
-					r = record{line: r.line, fault: errQuote.Error()}
+					r = rawRow{line: r.line, fault: errQuote.Error()}
 					break
 				}
 			}

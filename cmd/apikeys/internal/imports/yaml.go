@@ -32,7 +32,7 @@ func readYAML(text io.Reader) ([]byte, error) {
 var fence = regexp.MustCompile("(?m)^```.*$")
 
 // yamlRows reads the documents of a file as the same values in JSON are read.
-func (f *File) yamlRows(text *bufio.Reader) records {
+func (f *File) yamlRows(text *bufio.Reader) rawRows {
 	var converted bytes.Buffer
 	data, err := readYAML(text)
 	var documents []any
@@ -52,7 +52,7 @@ func (f *File) yamlRows(text *bufio.Reader) records {
 		err = json.NewEncoder(&converted).Encode(documents)
 	}
 	if err != nil {
-		return func(yield func(record, error) bool) { yield(record{}, err) }
+		return func(yield func(rawRow, error) bool) { yield(rawRow{}, err) }
 	}
 	return f.jsonRows(bufio.NewReader(&converted))
 }
