@@ -120,9 +120,9 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 	if _, err := s.Config(ctx); err != nil {
 		logger.Warn("the configuration could not be read; until it is, no client networks are kept", "error", err)
 	}
-	underWay := jobs.NewRunningJobs(s)
+	runningJobs := jobs.NewRunningJobs(s)
 	if writable {
-		if err := underWay.Open(ctx); err != nil {
+		if err := runningJobs.Open(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -158,7 +158,7 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 			if incident.IDOf(job) != "" {
 				return incidents.Over(job)
 			}
-			return underWay.Over(job)
+			return runningJobs.Over(job)
 		},
 	}
 	polls := verifiers.NewPolls(b.clock)
@@ -178,7 +178,7 @@ func (b *Backend) openEngine(ctx context.Context, storage logical.Storage) (*eng
 		verifiers: polls, reports: reports,
 		hooks: hooks, claims: claims, outbox: box, useEvents: seen, search: search,
 		historyWriter: &historyWriter{store: s, keeper: keeper, uses: uses, watch: watch, events: seen},
-		ticker:        jobs.NewTicker(keeper, logger, b.metrics.Ticked), bulk: jobs.NewBulk(underWay, keeper, logger), incidents: register,
+		ticker:        jobs.NewTicker(keeper, logger, b.metrics.Ticked), bulk: jobs.NewBulk(runningJobs, keeper, logger), incidents: register,
 		unknownIDs: lrucache.New[string, struct{}](maxUnknownIDs), reusedClaims: lrucache.New[string, struct{}](maxReusedClaims),
 		atHome: home, writable: writable, running: running, workers: workers, fence: inCharge,
 	}, nil

@@ -35,7 +35,7 @@ incident with mode=rotate, the response has a warning.`,
 }
 
 func (b *Backend) extendKey(ctx context.Context, c *call) (*logical.Response, error) {
-	suspects, err := c.unfinishedIncidents(ctx)
+	unfinished, err := c.unfinishedIncidents(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -46,11 +46,11 @@ func (b *Backend) extendKey(ctx context.Context, c *call) (*logical.Response, er
 		}
 		next, err := k.Extend(cause, r.Policy(), c.number(fieldVersion), by)
 		if err == nil {
-			err = suspects.refuse(k, next, c.number(fieldVersion), cause.Now, "extended")
+			err = unfinished.refuse(k, next, c.number(fieldVersion), cause.Now, "extended")
 		}
 		if err != nil {
 			return nil, err
 		}
-		return next, c.tellAccepted(ctx, suspects, k, next, cause)
+		return next, c.tellAccepted(ctx, unfinished, k, next, cause)
 	})
 }

@@ -34,7 +34,7 @@ client could fetch the new key with a claim code.`,
 }
 
 func (b *Backend) promoteKey(ctx context.Context, c *call) (*logical.Response, error) {
-	suspects, err := c.unfinishedIncidents(ctx)
+	unfinished, err := c.unfinishedIncidents(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (b *Backend) promoteKey(ctx context.Context, c *call) (*logical.Response, e
 		kept := lifecycle.KeepToken(k, r)
 		next, err := kept.Promote(cause, r.Policy(), c.number(fieldVersion))
 		if err == nil {
-			err = suspects.refuse(k, next, c.number(fieldVersion), cause.Now, "promoted")
+			err = unfinished.refuse(k, next, c.number(fieldVersion), cause.Now, "promoted")
 		}
 		if err == nil {
 			c.warnOfPromotion(k)

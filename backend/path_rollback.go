@@ -41,7 +41,7 @@ undecided incident names is refused.`,
 }
 
 func (b *Backend) rollbackKey(ctx context.Context, c *call) (*logical.Response, error) {
-	suspects, err := c.unfinishedIncidents(ctx)
+	unfinished, err := c.unfinishedIncidents(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -51,12 +51,12 @@ func (b *Backend) rollbackKey(ctx context.Context, c *call) (*logical.Response, 
 			RevokeNewer: c.flag(fieldRevokeNewer), Force: c.flag(fieldForce),
 		})
 		if err == nil {
-			err = suspects.refuse(k, next, c.number(fieldVersion), cause.Now, "rolled back to")
+			err = unfinished.refuse(k, next, c.number(fieldVersion), cause.Now, "rolled back to")
 		}
 		if err != nil {
 			return nil, err
 		}
 		c.warnOfOffer(k, next)
-		return next, c.tellAccepted(ctx, suspects, k, next, cause)
+		return next, c.tellAccepted(ctx, unfinished, k, next, cause)
 	})
 }
