@@ -81,7 +81,7 @@ func (u *usage) divide(ask bool) {
 	defer u.mu.Unlock()
 	first := u.unsent[0]
 	u.most = (len(first.Entries) + 1) / 2
-	u.cut(1)
+	u.divideLarge(1)
 	u.held, u.doubted = 0, u.unsure
 	last := 1 // of the halves
 	if ask || u.unsure {
@@ -94,9 +94,9 @@ func (u *usage) divide(ask bool) {
 	u.refused = u.unsent[last].Sequence // they were refused together before
 }
 
-// cut divides those of the first n reports that have more entries than one may have.
+// divideLarge divides those of the first n reports that have more entries than one may have.
 // None of them may have been counted. The caller holds u.mu.
-func (u *usage) cut(n int) {
+func (u *usage) divideLarge(n int) {
 	whole := u.unsent
 	u.unsent = make([]Report, 0, len(whole)+n)
 	for _, r := range whole[:n] {
@@ -134,7 +134,7 @@ func (u *usage) next() (r Report, ok bool) {
 		return r, false
 	}
 	if len(u.unsent[0].Entries) > u.most && !u.unsure {
-		u.cut(len(u.unsent))
+		u.divideLarge(len(u.unsent))
 	}
 	return u.unsent[0], true
 }

@@ -295,8 +295,8 @@ func (p *pages) expire(ctx context.Context, before time.Time, slack time.Duratio
 	if err := p.open(ctx); err != nil {
 		return err
 	}
-	cut, old := positionAt(before), 0
-	for old < maxRemoved && old+1 < len(p.names) && p.names[old+1] <= cut {
+	cutoff, old := positionAt(before), 0
+	for old < maxRemoved && old+1 < len(p.names) && p.names[old+1] <= cutoff {
 		old++
 	}
 	if old > 0 {

@@ -142,8 +142,8 @@ func stampedTime(t time.Time) time.Time { return t.UTC().Truncate(time.Milliseco
 // the clock was set back.
 func (s *Store) Now() time.Time {
 	now := stampedTime(s.clock.Now())
-	if cut := s.cutoff.Load(); cut != nil && !now.After(*cut) && cut.Sub(now) < time.Second {
-		return cut.Add(time.Millisecond) // else the clock was set back
+	if cutoff := s.cutoff.Load(); cutoff != nil && !now.After(*cutoff) && cutoff.Sub(now) < time.Second {
+		return cutoff.Add(time.Millisecond) // else the clock was set back
 	}
 	return now
 }
