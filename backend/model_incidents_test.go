@@ -321,7 +321,7 @@ func (x *modelMachine) checkHolders(id string, i *refIncident) {
 			}
 		}
 	}
-	for n, got := range []int{stored.Counts.Clients, stored.Counts.Made, stored.Counts.Told, stored.Counts.Adopted} {
+	for n, got := range []int{stored.Counts.Clients, stored.Counts.Successors, stored.Counts.Told, stored.Counts.Adopted} {
 		if got < least[n] || got > most[n] {
 			x.Fatalf("at %s the incident %s counts %+v, the model says at least %v and at most %v", clock.Stamp(x.now()), id, stored.Counts, least, most)
 		}

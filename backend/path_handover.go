@@ -29,8 +29,8 @@ const (
 )
 
 func (b *Backend) pathHandover() []*framework.Path {
-	made := fieldsOf[response.Handover]()
-	secret(made["code"])
+	answer := fieldsOf[response.Handover]()
+	secret(answer["code"])
 	return []*framework.Path{{
 		Pattern:      handoverPattern,
 		DisplayAttrs: display("handover"),
@@ -38,7 +38,7 @@ func (b *Backend) pathHandover() []*framework.Path {
 			"ttl": durationField("Lifetime of the code, from 1 minute to 90 days. By default 7 days."),
 		}),
 		Operations: map[logical.Operation]framework.OperationHandler{
-			logical.UpdateOperation: b.forwarded(b.handOver, "Create a claim code, with which a client can fetch its key.", "create", answers("The code.", made)),
+			logical.UpdateOperation: b.forwarded(b.handOver, "Create a claim code, with which a client can fetch its key.", "create", answers("The code.", answer)),
 		},
 		HelpSynopsis: "Create a claim code for a client without access to Vault.",
 		HelpDescription: `Creates a code that the client exchanges for its API key at claim, without a Vault token.

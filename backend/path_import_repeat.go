@@ -139,7 +139,7 @@ func (c *call) checkSettings(k *keyring.Key, r *role.Role) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.importCreated()
+	created, err := c.importCreated()
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (c *call) checkSettings(k *keyring.Key, r *role.Role) error {
 		{fieldBoundCIDRs, sameSet(c.list(fieldBoundCIDRs), k.BoundCIDRs)},
 		{fieldMetadata, maps.Equal(c.pairs(fieldMetadata), k.CustomMetadata)},
 		{fieldEnabled, c.flag(fieldEnabled) == !k.Disabled},
-		{fieldImportCreated, made.Equal(k.ImportCreatedTime)},
+		{fieldImportCreated, created.Equal(k.ImportCreatedTime)},
 	} {
 		if c.has(f.field) && !f.same {
 			return differs(f.field, k.Name)

@@ -223,7 +223,7 @@ func (b *Backend) workedOn(ctx context.Context, c *call, i *incident.Incident) (
 func (c *call) incidentAnswer(i *incident.Incident) *response.Incident {
 	shown := &response.Incident{
 		ID: i.ID, State: string(i.State()), Mode: string(i.Mode), Reason: i.Reason, Reference: i.Reference, Role: i.Role, Keys: i.Keys, Unknown: i.UnknownTokens,
-		Done: i.Work.Done, Versions: i.Work.Versions, Successors: i.Counts.Made, Failed: i.Failed(), Percent: i.Percent(), QuietPeriod: seconds(i.QuietPeriod),
+		Done: i.Work.Done, Versions: i.Work.Versions, Successors: i.Counts.Successors, Failed: i.Failed(), Percent: i.Percent(), QuietPeriod: seconds(i.QuietPeriod),
 		AsOf: i.AsOf, Opened: i.Opened, OpenedBy: i.Actor, Started: i.Started, Finished: i.Finished, Completed: i.Completed, Closed: i.Closed,
 		CloseReason: i.CloseNote, Source: i.Source, URL: i.URL, Reports: i.Reports, Dropped: i.Timeline.Dropped,
 	}

@@ -188,7 +188,7 @@ func (b *Backend) tryChangeKey(ctx context.Context, c *call, id string) error {
 	if err != nil {
 		return err
 	}
-	made, err := c.importCreated()
+	created, err := c.importCreated()
 	if err != nil {
 		return err
 	}
@@ -221,7 +221,7 @@ func (b *Backend) tryChangeKey(ctx context.Context, c *call, id string) error {
 		set(fieldMetadata, func() { next.CustomMetadata = c.pairsOver(fieldMetadata, k.CustomMetadata) }, func() { next.CustomMetadata = nil })
 		set(fieldEnabled, func() { next.Disabled = !c.flag(fieldEnabled) }, func() { next.Disabled = false })
 		changed = sayEnabled(changed, k, next)
-		set(fieldImportCreated, func() { next.ImportCreatedTime = made }, func() { next.ImportCreatedTime = time.Time{} })
+		set(fieldImportCreated, func() { next.ImportCreatedTime = created }, func() { next.ImportCreatedTime = time.Time{} })
 		if !next.Imported && !next.ImportCreatedTime.IsZero() {
 			return nil, errNotImported
 		}

@@ -36,18 +36,18 @@ func (b *Backend) pathRotateSelf() []*framework.Path {
 		delete(found, field)
 	}
 	found["code"].Description = "VALID. A refused API key is an error instead."
-	made := newKeyFields()
-	made[fieldAPIKey] = always(secret(textField("The new API key.")))
-	made[fieldState] = always(textField("State of the new version: pending until it is first used, then active."))
-	made[fieldOverlapEnds].Description = "End of the old API key. Absent until the first use of the new one."
-	made[fieldOverlapPeriod] = always(durationField("How long the old API key is accepted after the first use of the new one."))
+	answer := newKeyFields()
+	answer[fieldAPIKey] = always(secret(textField("The new API key.")))
+	answer[fieldState] = always(textField("State of the new version: pending until it is first used, then active."))
+	answer[fieldOverlapEnds].Description = "End of the old API key. Absent until the first use of the new one."
+	answer[fieldOverlapPeriod] = always(durationField("How long the old API key is accepted after the first use of the new one."))
 	return []*framework.Path{
 		{
 			Pattern:      rotateSelfPattern,
 			DisplayAttrs: display("key-by-its-holder"),
 			Fields:       input,
 			Operations: map[logical.Operation]framework.OperationHandler{
-				logical.UpdateOperation: b.forwarded(b.rotateSelf, "Exchange an API key for a new one.", "rotate", answers("The new API key.", made)),
+				logical.UpdateOperation: b.forwarded(b.rotateSelf, "Exchange an API key for a new one.", "rotate", answers("The new API key.", answer)),
 			},
 			HelpSynopsis: "Let customers exchange their API keys for new ones, without a Vault token.",
 			HelpDescription: `Exchanges an API key for a new one, if the role has self_rotation=true. The old one is

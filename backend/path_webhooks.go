@@ -154,11 +154,11 @@ func (b *Backend) writeWebhook(ctx context.Context, c *call) (*logical.Response,
 			return nil, missing("there is no webhook named %q", name)
 		}
 	}
-	made := ""
+	newSecret := ""
 	_, err = c.hooks.Update(ctx, name, func(h *webhook.Hook) error {
 		was := *h // changeWebhook replaces the filters, and does not change them in place
 		var err error
-		if made, err = b.changeWebhook(c, h); err != nil {
+		if newSecret, err = b.changeWebhook(c, h); err != nil {
 			return err
 		}
 		if err := h.Validate(); err != nil {
@@ -177,10 +177,10 @@ func (b *Backend) writeWebhook(ctx context.Context, c *call) (*logical.Response,
 		return nil, err
 	}
 	c.warnUnclaimed(ctx, before)
-	if made == "" {
+	if newSecret == "" {
 		return nil, nil
 	}
-	return &logical.Response{Data: map[string]any{fieldSecret: made}}, nil
+	return &logical.Response{Data: map[string]any{fieldSecret: newSecret}}, nil
 }
 
 // checkNamedAgain refuses a change that puts deliver=claim or allow_private=true to a new use without
@@ -203,7 +203,7 @@ func (c *call) checkNamedAgain(before, after *webhook.Hook) error {
 
 // changeWebhook sets the fields of a hook that the request gives. If the hook has no secret, it
 // makes one and returns it, also if Vault repeats the request.
-func (b *Backend) changeWebhook(c *call, h *webhook.Hook) (made string, err error) {
+func (b *Backend) changeWebhook(c *call, h *webhook.Hook) (newSecret string, err error) {
 	given := func(field string) bool { return c.has(field) || c.reset(field) }
 	if c.has(fieldURL) {
 		h.URL = c.text(fieldURL)
@@ -236,15 +236,15 @@ func (b *Backend) changeWebhook(c *call, h *webhook.Hook) (made string, err erro
 		}
 		h.SetSecret(value, b.clock.Now(), c.duration(fieldSecretPeriod))
 	case len(h.Secrets) == 0:
-		if made, err = webhook.NewSecret(b.rand); err != nil {
+		if newSecret, err = webhook.NewSecret(b.rand); err != nil {
 			return "", err
 		}
-		h.SetSecret(made, b.clock.Now(), 0)
+		h.SetSecret(newSecret, b.clock.Now(), 0)
 		h.Request = c.req.ID
 	case h.Request != "" && h.Request == c.req.ID:
-		made = h.Secrets[0].Value // Vault repeats the request because its answer was lost
+		newSecret = h.Secrets[0].Value // Vault repeats the request because its answer was lost
 	}
-	return made, nil
+	return newSecret, nil
 }
 
 func (b *Backend) readWebhook(ctx context.Context, c *call) (*logical.Response, error) {

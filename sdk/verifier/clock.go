@@ -32,10 +32,10 @@ func (v *Verifier) now() mono { return mono(time.Since(v.start)) + mono(v.suspen
 // Go stops meanwhile.
 func (v *Verifier) measureSuspension() {
 	now := v.machine()
-	if now.Boot == "" || now.Boot != v.made.Boot {
+	if now.Boot == "" || now.Boot != v.started.Boot {
 		return
 	}
-	total := int64(now.Uptime - v.made.Uptime - time.Since(v.start))
+	total := int64(now.Uptime - v.started.Uptime - time.Since(v.start))
 	for known := v.suspended.Load(); total > known && !v.suspended.CompareAndSwap(known, total); {
 		known = v.suspended.Load()
 	}

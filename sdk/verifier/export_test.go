@@ -18,7 +18,7 @@ func (v *Verifier) Uncollected() int {
 // SetMachine replaces the clocks of the machine.
 func (v *Verifier) SetMachine(boot string, uptime func() time.Duration, wall func() time.Time) {
 	v.machine = func() moment { return moment{boot, uptime(), wall()} }
-	v.made = v.machine()
+	v.started = v.machine()
 }
 
 // SetDisk calls fault before the file is read or changed, which fails with its error.

@@ -74,15 +74,15 @@ func TestReportsAreMadeBesideWhatIsCounted(t *testing.T) {
 		for i := range kinds {
 			u.add(useKey{key: strconv.Itoa(i), version: 1}, v.now(), 1, 0, 0)
 		}
-		made := make(chan struct{})
+		started := make(chan struct{})
 		go func() {
 			u.prepare()
-			close(made)
+			close(started)
 		}()
 		between := 0
 		for over := false; !over; {
 			select {
-			case <-made:
+			case <-started:
 				over = true
 			default:
 			}
@@ -153,11 +153,11 @@ func TestReportsThatAreSentAreNotKept(t *testing.T) {
 	if len(u.unsent) != reports {
 		t.Fatalf("%d reports, want %d", len(u.unsent), reports)
 	}
-	made := u.unsent
-	for i := range made {
-		r := made[i]
+	started := u.unsent
+	for i := range started {
+		r := started[i]
 		u.taken(&r, nil)
-		if made[i].Entries != nil {
+		if started[i].Entries != nil {
 			t.Errorf("the entries of report %d are kept", i+1)
 		}
 	}

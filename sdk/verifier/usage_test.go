@@ -232,7 +232,7 @@ func TestReportedThroughIsHonest(t *testing.T) {
 			_, apiKey := e.key(t)
 			keys = append(keys, apiKey)
 		}
-		var made []time.Time // guarded by the engine's lock
+		var started []time.Time // guarded by the engine's lock
 		arrived, said := 0, 0
 		e.set(func() {
 			e.spoilReport = func(r verifier.Report, _ *verifier.ReportAnswer) {
@@ -240,7 +240,7 @@ func TestReportedThroughIsHonest(t *testing.T) {
 					arrived += int(u.Count)
 				}
 				due := 0
-				for due < len(made) && !made[due].After(r.ReportedThrough) {
+				for due < len(started) && !started[due].After(r.ReportedThrough) {
 					due++
 				}
 				if due > arrived {
@@ -256,7 +256,7 @@ func TestReportedThroughIsHonest(t *testing.T) {
 		for second := range 60 {
 			e.set(func() { e.noReports = second >= 15 && second < 45 })
 			for i := range kinds / 10 {
-				e.set(func() { made = append(made, time.Now()) })
+				e.set(func() { started = append(started, time.Now()) })
 				v.accepts(keys[(second*kinds/10+i)%kinds])
 			}
 			time.Sleep(time.Second)
@@ -267,8 +267,8 @@ func TestReportedThroughIsHonest(t *testing.T) {
 			if age := time.Since(last.ReportedThrough); age < time.Second || age > 12*time.Second {
 				t.Errorf("reported through %s ago", age)
 			}
-			if arrived != len(made) || said < 5 {
-				t.Errorf("%d of %d uses arrived, in %d reports that say up to when", arrived, len(made), said)
+			if arrived != len(started) || said < 5 {
+				t.Errorf("%d of %d uses arrived, in %d reports that say up to when", arrived, len(started), said)
 			}
 		})
 	})

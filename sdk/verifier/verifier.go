@@ -26,10 +26,10 @@ type Verifier struct {
 	log    *slog.Logger
 	start  time.Time        // where mono begins
 	wall   func() time.Time // only to measure the skew
-	// suspended is for how many nanoseconds the machine was suspended since made, the moment of start.
+	// suspended is for how many nanoseconds the machine was suspended since started, the moment of start.
 	suspended atomic.Int64
 	machine   func() moment
-	made      moment
+	started   moment
 
 	feed atomic.Pointer[feedState]
 	// file is nil if there is no cache file. saved is the state of the feed that it had at the start.
@@ -109,7 +109,7 @@ func New(c Config) (*Verifier, error) {
 		changes: changes{maximum: maxChanged}, roles: map[string]*sharedRole{},
 		followed: true, kick: make(chan struct{}, 1), resets: make(chan struct{}, 1), ran: make(chan struct{}), synced: make(chan struct{}),
 	}
-	v.made = v.machine()
+	v.started = v.machine()
 	v.cache = newCache(c.CacheSize, v.shortcuts)
 	v.changes.reset(0, 0)
 	v.feed.Store(&feedState{good: -1})

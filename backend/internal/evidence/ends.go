@@ -47,8 +47,8 @@ func begin(k *keyring.Key, v *keyring.Version) Line {
 	if v.Imported {
 		l.CreatedTime = k.MadeTime()
 	}
-	if made := last(k, v.Number, keyring.EventVersionCreated); l.CreatedBy == "" && made != nil {
-		l.CreatedBy, l.CreatedByID = made.Actor, idOf(made) // an older plugin has made it
+	if created := last(k, v.Number, keyring.EventVersionCreated); l.CreatedBy == "" && created != nil {
+		l.CreatedBy, l.CreatedByID = created.Actor, idOf(created) // an older plugin has made it
 	}
 	return l
 }

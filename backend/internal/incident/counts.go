@@ -18,12 +18,12 @@ import (
 type Counts struct {
 	// Accepted is the number of keys with an affected version that has not ended.
 	Accepted int `json:"accepted,omitempty"`
-	// Clients is the number of clients who need a key that is safe after the leak. For Made of them
+	// Clients is the number of clients who need a key that is safe after the leak. For Successors of them
 	// the incident has led to a new version. For MissingSuccessors somebody still has to make it, because nobody
 	// could have read it. Told have got their key, or a person has told them of it, and Adopted use it.
 	// ToldOnly are those of Told who have not fetched their key.
 	Clients           int `json:"clients,omitempty"`
-	Made              int `json:"made,omitempty"`
+	Successors        int `json:"made,omitempty"`
 	MissingSuccessors int `json:"unmade,omitempty"`
 	Told              int `json:"told,omitempty"`
 	ToldOnly          int `json:"noted,omitempty"`
@@ -75,7 +75,7 @@ func progressOf(k *keyring.Key, uid string) (s progress) {
 		s.MissingSuccessors = 1
 		return s
 	}
-	s.Made = min(1, m.Version)
+	s.Successors = min(1, m.Version)
 	if numbers, end := k.Secondary(m); len(numbers) > 0 {
 		s.Secondary, s.secondary = 1, end
 	}
@@ -130,7 +130,7 @@ func (s *progress) end() time.Time {
 func (s *progress) replace(before, after *progress) {
 	s.Accepted += after.Accepted - before.Accepted
 	s.Clients += after.Clients - before.Clients
-	s.Made += after.Made - before.Made
+	s.Successors += after.Successors - before.Successors
 	s.MissingSuccessors += after.MissingSuccessors - before.MissingSuccessors
 	s.Told += after.Told - before.Told
 	s.ToldOnly += after.ToldOnly - before.ToldOnly

@@ -244,7 +244,7 @@ func (i *Incident) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	if w := &i.Work; i.AsOf.IsZero() {
-		i.Counts = Counts{Clients: w.OldClients, MissingSuccessors: w.OldMissingSuccessors, Made: max(0, w.OldClients-w.OldMissingSuccessors-w.Lost)}
+		i.Counts = Counts{Clients: w.OldClients, MissingSuccessors: w.OldMissingSuccessors, Successors: max(0, w.OldClients-w.OldMissingSuccessors-w.Lost)}
 	}
 	if i.ID == "" || IDOf(i.UID) != i.ID || !slices.Contains(Modes, i.Mode) {
 		return errors.New("the incident does not say what it is about")

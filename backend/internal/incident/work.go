@@ -150,12 +150,12 @@ func (i *Incident) finish(now time.Time) {
 	i.Finished = now
 	w := &i.Work
 	text := fmt.Sprintf("the work is done: %s of %s", phrase.Plural(w.Versions, "version"), phrase.Plural(w.Done, "key"))
-	made, failed := i.Counts.Made, i.Failed()
+	successors, failed := i.Counts.Successors, i.Failed()
 	if i.AsOf.IsZero() { // a process that was started during the work has yet to count the keys
-		made, failed = 0, w.Unended
+		successors, failed = 0, w.Unended
 	}
-	if made > 0 {
-		text += ", with " + phrase.Plural(made, "successor")
+	if successors > 0 {
+		text += ", with " + phrase.Plural(successors, "successor")
 	}
 	if failed > 0 {
 		text += fmt.Sprintf("; %s failed", phrase.Plural(failed, "key"))

@@ -205,8 +205,8 @@ func (k *Key) MadeTime() time.Time {
 // reach back to then.
 func (k *Key) Creator() (name, id string) {
 	if k.CreatedBy == "" && len(k.History) > 0 && k.History[0].Type == EventKeyCreated {
-		made := &k.History[0]
-		return made.Actor, cmp.Or(made.EntityID, made.Accessor)
+		created := &k.History[0]
+		return created.Actor, cmp.Or(created.EntityID, created.Accessor)
 	}
 	return k.CreatedBy, k.CreatedByID
 }

@@ -261,15 +261,15 @@ func (m *merge) endRevived() {
 	k, endedByForce := m.k, m.export.EndedByForce
 	for i := range k.Versions {
 		v := &k.Versions[i]
-		made := v.CreatedTime.After(m.saved)
-		if made && v.CreatedBy != ActorPeriodic && len(v.ExchangedFor) == 0 {
+		isNew := v.CreatedTime.After(m.saved)
+		if isNew && v.CreatedBy != ActorPeriodic && len(v.ExchangedFor) == 0 {
 			endedByForce = false // somebody has rotated it on purpose
 		}
-		leaked, revoked := false, made && endedByForce
+		leaked, revoked := false, isNew && endedByForce
 		for _, number := range v.ExchangedFor {
 			previous, _ := k.Version(number)
 			if was := m.twin(&previous); !slices.Contains(m.twin(v).ExchangedFor, was.Number) {
-				leaked, revoked = leaked || was.HasLeaked(), revoked || made && was.State == StateRevoked
+				leaked, revoked = leaked || was.HasLeaked(), revoked || isNew && was.State == StateRevoked
 			}
 		}
 		if !leaked && !revoked {

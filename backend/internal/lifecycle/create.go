@@ -88,7 +88,7 @@ func (kp *Keeper) Create(ctx context.Context, spec Spec, cause keyring.Cause) (*
 		}
 	}
 	defer kp.Store.LockKey(id)()
-	made, material, err := kp.material(ctx, spec, r, id, imported)
+	apiKey, material, err := kp.material(ctx, spec, r, id, imported)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (kp *Keeper) Create(ctx context.Context, spec Spec, cause keyring.Cause) (*
 	if err := kp.commit(ctx, nil, k, r, cause.Now); err != nil {
 		return nil, err
 	}
-	return &Result{Key: k, Role: r, Token: made, Version: k.Latest()}, nil
+	return &Result{Key: k, Role: r, Token: apiKey, Version: k.Latest()}, nil
 }
 
 // Importable returns the error with which Create would refuse an import now: ErrExists,
@@ -151,8 +151,8 @@ func (kp *Keeper) checkImports(ctx context.Context, spec *Spec, imported token.D
 
 // EndOf returns when a key ends that was made at the given time and lives for so long, in whole
 // seconds.
-func EndOf(made time.Time, life time.Duration) time.Time {
-	return made.Add(life).UTC().Truncate(time.Second)
+func EndOf(created time.Time, life time.Duration) time.Time {
+	return created.Add(life).UTC().Truncate(time.Second)
 }
 
 func (spec *Spec) secondaryDigests() []token.Digest {

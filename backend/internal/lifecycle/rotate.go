@@ -142,23 +142,23 @@ func (kp *Keeper) nextVersion(
 // code is redeemed or has expired. If neither is so, nobody but the caller has the token. Mint
 // stores nothing.
 func (kp *Keeper) Mint(ctx context.Context, r *role.Role, k *keyring.Key) (string, keyring.Material, error) {
-	made, err := token.New(kp.Rand, r.Format(), k.ID)
+	apiKey, err := token.New(kp.Rand, r.Format(), k.ID)
 	if err != nil {
 		return "", keyring.Material{}, fmt.Errorf("make a token: %w", err)
 	}
-	m := keyring.Material{Digest: token.Sum(made)}
+	m := keyring.Material{Digest: token.Sum(apiKey)}
 	// If nobody can claim the token, it is not kept: it is in the answer to the request.
 	hand := &m.Sealed
 	if !r.Retrievable {
 		if can, _, err := kp.claimable(ctx, k); !can || err != nil {
-			return made, m, nil
+			return apiKey, m, nil
 		}
 		hand = &m.SealedForClaim
 	}
-	if *hand, err = kp.Store.Seal(k.ID, k.Latest()+1, made); err != nil {
+	if *hand, err = kp.Store.Seal(k.ID, k.Latest()+1, apiKey); err != nil {
 		return "", m, err
 	}
-	return made, m, nil
+	return apiKey, m, nil
 }
 
 // Reveal returns the stored token of a version, or "" where none is stored.
