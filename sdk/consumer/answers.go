@@ -21,11 +21,11 @@ func (s *Source) held(ctx context.Context) (*entry, error) {
 	return s.wait(ctx)
 }
 
-// accepted is called when a server has not refused a key at a place. success means that
+// accepted is called when a server has not refused a key at an endpoint. success means that
 // the answer shows that the key works; the version is then confirmed. It is not
 // confirmed if the key has been replaced meanwhile: the answer may have been slow, and
 // the newer one is to be confirmed.
-func (s *Source) accepted(e *entry, at place, success bool) {
+func (s *Source) accepted(e *entry, at endpoint, success bool) {
 	e.futile.accepted(at)
 	if !success || e.worked.Load() || s.current.Load() != e || e.worked.Swap(true) {
 		return
@@ -104,14 +104,14 @@ func (s *Source) ending(ctx context.Context, e *entry, ends time.Time) {
 	}
 }
 
-// successor returns the key to use after refused, which a server has refused at a
-// place, or nil if there is none in time. If there is a newer key already, it returns
+// successor returns the key to use after refused, which a server has refused at an
+// endpoint, or nil if there is none in time. If there is a newer key already, it returns
 // that at once. Otherwise it looks at the origin. All requests that were refused share
 // one look that began after the refusal: the server knows of the rotation, so the
 // origin does too. If that look shows the same key, because a file is still being
 // rendered or a message is on its way, there are further ones after growing pauses,
 // until the patience is over. successor still waits for a look that is under way then.
-func (s *Source) successor(ctx context.Context, refused *entry, at place) *entry {
+func (s *Source) successor(ctx context.Context, refused *entry, at endpoint) *entry {
 	hopeless := refused.futile.at(at, time.Now())
 	s.tellRefused(refused)
 	over := time.NewTimer(s.patience)

@@ -24,14 +24,14 @@ const (
 	maxGood = 256
 )
 
-// place is the hash of a host and a path. Some paths are long, and some hold what
+// endpoint is the hash of a host and a path. Some paths are long, and some hold what
 // should not be kept.
-type place uint64
+type endpoint uint64
 
-var placeSeed = maphash.MakeSeed()
+var endpointSeed = maphash.MakeSeed()
 
-func placeOf(u *url.URL) place {
-	return place(maphash.Comparable(placeSeed, [2]string{u.Host, u.Path}))
+func endpointOf(u *url.URL) endpoint {
+	return endpoint(maphash.Comparable(endpointSeed, [2]string{u.Host, u.Path}))
 }
 
 // futileWaits remembers where requests with a key have waited for another one in vain. A
@@ -43,27 +43,27 @@ type futileWaits struct {
 	good [maxGood]atomic.Uint64
 
 	mu    sync.Mutex
-	until map[place]time.Time
+	until map[endpoint]time.Time
 }
 
 // at reports whether waiting at p is probably in vain: it was so lately, or the key is
 // refused everywhere and p has not accepted it.
-func (f *futileWaits) at(p place, now time.Time) bool {
+func (f *futileWaits) at(p endpoint, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.forget(now)
 	return now.Before(f.until[p]) || f.everywhere.Load() && f.slot(p).Load() != uint64(p)
 }
 
-func (f *futileWaits) slot(p place) *atomic.Uint64 { return &f.good[p%maxGood] }
+func (f *futileWaits) slot(p endpoint) *atomic.Uint64 { return &f.good[p%maxGood] }
 
-func (f *futileWaits) add(p place, now time.Time) {
+func (f *futileWaits) add(p endpoint, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.slot(p).CompareAndSwap(uint64(p), 0)
 	f.forget(now)
 	if f.until == nil {
-		f.until = map[place]time.Time{}
+		f.until = map[endpoint]time.Time{}
 	}
 	if len(f.until) < maxFutile {
 		f.until[p] = now.Add(futileFor)
@@ -82,7 +82,7 @@ func (f *futileWaits) forget(now time.Time) {
 }
 
 // accepted stores that the key is accepted at p. It writes nothing if that is known.
-func (f *futileWaits) accepted(p place) {
+func (f *futileWaits) accepted(p endpoint) {
 	if s := f.slot(p); s.Load() != uint64(p) {
 		s.Store(uint64(p))
 	}

@@ -123,7 +123,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		if resp.StatusCode != http.StatusUnauthorized {
 			if resp.StatusCode < http.StatusBadRequest {
-				t.source.accepted(held, placeOf(r.URL), isSuccess(r, resp))
+				t.source.accepted(held, endpointOf(r.URL), isSuccess(r, resp))
 			}
 			return resp, nil
 		}
@@ -135,7 +135,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 			t.source.gaveUp(held, r.URL.Host)
 			return resp, nil
 		}
-		next := t.source.successor(r.Context(), held, placeOf(r.URL))
+		next := t.source.successor(r.Context(), held, endpointOf(r.URL))
 		if refused = append(refused, held.secret); next == nil || slices.Contains(refused, next.secret) {
 			if r.Context().Err() == nil { // else there was no time to look for another key
 				t.source.gaveUp(held, r.URL.Host)
