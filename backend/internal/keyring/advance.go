@@ -116,10 +116,9 @@ func (k *Key) NextDue(now time.Time, p Policy, drained Drained) time.Time {
 		case StateUnknown, StateRevoked, StateCompromised:
 		}
 	}
-	k.eachSpare(now, p.MaxVersions, func(v *Version) bool {
-		due.Add(clock.Later(now, v.RestorableUntil))
-		return false
-	})
+	for _, s := range k.spare(now, p.MaxVersions) {
+		due.Add(clock.Later(now, s.restorableUntil))
+	}
 	due.Add(k.ForgetAt(now))
 	return due.Time
 }

@@ -24,21 +24,40 @@ const (
 // leastHistory is how many events a key keeps however large its entry is.
 const leastHistory = 20
 
-// prune removes the versions of eachSpare that can no longer be restored.
+// prune removes the spare versions that can no longer be restored.
 func (k *Key) prune(now time.Time, keep int) {
-	k.eachSpare(now, keep, func(v *Version) bool { return !now.Before(v.RestorableUntil) })
+	for _, s := range k.spare(now, keep) {
+		if len(k.Versions) > s.limit && !now.Before(s.restorableUntil) {
+			k.forget(k.index(s.number))
+		}
+	}
 }
 
-// eachSpare calls remove for the retired and revoked versions beyond keep, the oldest first, and
-// removes those for which it returns true. It leaves out the newest version, whose number must not
-// be given out again, and, up to ExchangedLimit, those exchanged for one in use.
-func (k *Key) eachSpare(now time.Time, keep int, remove func(*Version) bool) {
+// spareVersion is a version that may go while its key has more than limit.
+type spareVersion struct {
+	number, limit   int
+	restorableUntil time.Time
+}
+
+// spare lists the retired and revoked versions of a key that has more than keep, the oldest first. Those
+// exchanged for one in use come last, and only beyond ExchangedLimit. It leaves out the newest version,
+// whose number must not be given out again.
+func (k *Key) spare(now time.Time, keep int) []spareVersion {
 	if len(k.Versions) <= keep {
-		return
+		return nil
 	}
+	var first, last []spareVersion
 	exchanged := k.exchanged(now)
-	k.drop(keep, func(v *Version) bool { return !slices.Contains(exchanged, v.Number) && remove(v) })
-	k.drop(ExchangedLimit, remove)
+	for i := range len(k.Versions) - 1 {
+		switch v := &k.Versions[i]; {
+		case !v.prunable():
+		case !slices.Contains(exchanged, v.Number):
+			first = append(first, spareVersion{v.Number, keep, v.RestorableUntil})
+		case len(k.Versions) > ExchangedLimit:
+			last = append(last, spareVersion{v.Number, ExchangedLimit, v.RestorableUntil})
+		}
+	}
+	return append(first, last...)
 }
 
 // drop removes the oldest prunable versions for which may returns true, until keep versions are
