@@ -3,12 +3,13 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/incident"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/refusals"
@@ -64,37 +65,40 @@ func affectedKey(k *keyring.Key, i *incident.Incident, t incident.Target, now ti
 		key.Holder = incident.ClientState(k, i.UID)
 		key.CodeSent = (&refusals.Subject{Key: k, Now: now}).OfAccepted().Sent
 	}
-	var concerned []int
-	if !applied { // the incident is undecided, or its work has not changed the key
-		concerned = k.Leaked(i.Leak(t, now), now)
-	}
-	endedBy := map[string]bool{}
-	for n := range k.Versions {
-		v := &k.Versions[n]
-		if affects := applied && m.Affects(v); !affects && !slices.Contains(concerned, v.Number) {
-			continue
-		}
+	versions := affectedVersions(k, i, t, now)
+	for _, v := range versions {
 		key.Versions = append(key.Versions, v.Number)
 		if next, ok := k.Version(v.SupersededBy); m.Version == 0 && ok && v.HasLeaked() && !next.HasLeaked() {
 			key.Successor = next.Number // of an ordinary rotation, or of another incident
 		}
-		by := ""
-		if v.StateAt(now) == keyring.StateCompromised && v.Incident != i.UID {
-			by = incident.IDOf(v.Incident)
-		}
-		endedBy[by] = true
 		if v.AcceptedAt(now) {
-			key.Accepted = true
-			if v.AcceptedUntil.After(key.Until) {
-				key.Until = v.AcceptedUntil
-			}
+			key.Accepted, key.Until = true, clock.Later(key.Until, v.AcceptedUntil)
 		}
 	}
-	if len(endedBy) > 0 && !endedBy[""] {
-		key.EndedBy = slices.Min(slices.Collect(maps.Keys(endedBy)))
-	}
-	key.Reach = reachOf(k, t, key.Versions, m)
+	key.EndedBy, key.Reach = endedByOthers(versions, i.UID, now), reachOf(k, t, key.Versions, m)
 	return key
+}
+
+// affectedVersions returns the versions of k that the incident has changed. If it is undecided, or its
+// work has not changed the key, they are those that it takes for leaked.
+func affectedVersions(k *keyring.Key, i *incident.Incident, t incident.Target, now time.Time) []keyring.Version {
+	if m, applied := k.FindJob(i.UID); applied {
+		return slices.DeleteFunc(slices.Clone(k.Versions), func(v keyring.Version) bool { return !m.Affects(&v) })
+	}
+	leaked := k.Leaked(i.Leak(t, now), now)
+	return slices.DeleteFunc(slices.Clone(k.Versions), func(v keyring.Version) bool { return !slices.Contains(leaked, v.Number) })
+}
+
+// endedByOthers returns the lowest id of the incidents that have ended the versions, or "" unless others than uid have ended all.
+func endedByOthers(versions []keyring.Version, uid string, now time.Time) (id string) {
+	for _, v := range versions {
+		by := incident.IDOf(v.Incident)
+		if by == "" || v.Incident == uid || v.StateAt(now) != keyring.StateCompromised {
+			return ""
+		}
+		id = min(cmp.Or(id, by), by)
+	}
+	return id
 }
 
 // reachOf returns what an incident does to k beyond what t names. concerned are its versions, and m its
