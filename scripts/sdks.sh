@@ -20,7 +20,7 @@ umask 022
 
 name=apikeys-sdk-go-$number
 git -c tar.umask=0022 -c 'tar.tar.gz.command=gzip -cn' archive --format=tar.gz --prefix="$name/" \
-	-o "$out/$name.tar.gz" HEAD LICENSE go.mod go.sum internal/claimlink internal/peeraddr sdk ':!sdk/python' ':!sdk/typescript'
+	-o "$out/$name.tar.gz" HEAD LICENSE go.mod go.sum internal/claimlink internal/loop internal/peeraddr sdk ':!sdk/python' ':!sdk/typescript'
 
 # A build leaves files beside its sources.
 git -c tar.umask=0022 archive HEAD sdk/python sdk/typescript | tar -x -C "$work"

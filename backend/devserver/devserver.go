@@ -31,6 +31,7 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 )
 
 // leaseTTL is Vault's default for the settings default_lease_ttl and max_lease_ttl.
@@ -147,14 +148,5 @@ func (s *Server) startEngine(ctx context.Context) (err error) {
 
 // tick calls the engine's periodic function once a minute, as Vault does, until ctx ends.
 func (s *Server) tick(ctx context.Context) {
-	minute := time.NewTicker(time.Minute)
-	defer minute.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-minute.C:
-			s.Tick(ctx)
-		}
-	}
+	loop.Every(ctx, time.Minute, nil, func() { s.Tick(ctx) })
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 )
 
@@ -125,10 +126,7 @@ func (s *Source) landed(running chan struct{}, got Fetched, err error, vain bool
 		f.failures = 0
 		f.due = time.Time{}
 	}
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	loop.Wake(f.wake)
 	return news
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 )
 
@@ -79,10 +80,7 @@ func (s *Source) confirm(ctx context.Context, e *entry) {
 			s.log.Warn("cannot confirm the version in use; its rollover may not show that this instance has changed", "key", e.key(), "error", err)
 			return
 		}
-		select {
-		case <-time.After(pauses.NextBackOff()):
-		case <-ctx.Done():
-		}
+		loop.Sleep(ctx, pauses.NextBackOff())
 	}
 }
 
@@ -93,8 +91,5 @@ func (s *Source) queue(e *entry) {
 		return
 	}
 	s.toConfirm.Store(e)
-	select {
-	case s.confirms <- struct{}{}:
-	default:
-	}
+	loop.Wake(s.confirms)
 }

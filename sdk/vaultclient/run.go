@@ -10,6 +10,8 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 	"github.com/hashicorp/vault/api"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 )
 
 const (
@@ -78,13 +80,13 @@ func (c *Client) Run(ctx context.Context) error {
 				enough = min(stableFor, ttl/4)
 			}
 			if early := enough - time.Since(began); early > 0 {
-				sleep(ctx, min(early, pauses.NextBackOff()))
+				loop.Sleep(ctx, min(early, pauses.NextBackOff()))
 			} else {
 				pauses.Reset()
 			}
 			continue
 		}
-		sleep(ctx, pauses.NextBackOff())
+		loop.Sleep(ctx, pauses.NextBackOff())
 	}
 	return ctx.Err()
 }
@@ -147,15 +149,6 @@ func (c *Client) hold(ctx context.Context, auth *api.SecretAuth) {
 				c.install(next.Auth.ClientToken)
 			}
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 )
 
 // session has the state of the token that a client uses now.
@@ -196,9 +198,6 @@ func (c *Client) lookUp(r *check, held uint64) {
 		s.cleared = time.Now().Add(clearedFor)
 	default:
 		s.dead = true
-		select {
-		case s.lost <- struct{}{}:
-		default:
-		}
+		loop.Wake(s.lost)
 	}
 }

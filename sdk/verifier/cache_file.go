@@ -13,6 +13,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 )
 
 const (
@@ -117,7 +119,7 @@ func (c *cacheFile) enqueue(n change) {
 		if n.runID != "" {
 			c.runID = n.runID
 		}
-		signal(c.wake)
+		loop.Wake(c.wake)
 	}
 	if !c.open {
 		return
@@ -130,13 +132,6 @@ func (c *cacheFile) enqueue(n change) {
 		c.shut()
 	} else if tooMany {
 		c.leave()
-	}
-}
-
-func signal(to chan struct{}) {
-	select {
-	case to <- struct{}{}:
-	default:
 	}
 }
 
@@ -267,10 +262,8 @@ func (c *cacheFile) run(ctx context.Context) {
 		}
 		c.failed(err)
 		look()
-		select {
-		case <-ctx.Done():
+		if !loop.Sleep(ctx, lockEvery) {
 			return
-		case <-time.After(lockEvery):
 		}
 	}
 	c.load()
@@ -345,7 +338,7 @@ func (c *cacheFile) confirm(turn int, p feedPosition) bool {
 	if slices.ContainsFunc(c.queue, func(n change) bool { return n.feed != nil }) {
 		c.since = c.v.now()
 	}
-	signal(c.progress)
+	loop.Wake(c.progress)
 	return true
 }
 
@@ -365,7 +358,7 @@ func (c *cacheFile) discard() {
 	default:
 		c.shut()
 	}
-	signal(c.progress)
+	loop.Wake(c.progress)
 }
 
 // announceTakeover tells Vault that this verifier replaces the one whose state the file had. The caller holds

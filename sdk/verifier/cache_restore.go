@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
@@ -88,7 +89,7 @@ func (v *Verifier) restore(f *feedState, records []*record.Record) {
 		v.records.Unlock()
 	}
 	if v.feed.Load().generation > 0 {
-		signal(v.resets)
+		loop.Wake(v.resets)
 	}
 }
 

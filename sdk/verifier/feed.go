@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
@@ -309,7 +310,7 @@ func (v *Verifier) apply(f *feedState, a *SyncAnswer, sent, received mono) {
 		v.unconfirmed.Store(int64(v.cache.len()))
 	}
 	if reset || sent-f.sent > mono(recordLife/4) { // records that were due to be fetched again are too old
-		signal(v.resets)
+		loop.Wake(v.resets)
 	}
 	v.firstSync.Do(func() { close(v.synced) })
 	if len(again) > 0 {

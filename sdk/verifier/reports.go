@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 )
 
@@ -22,16 +23,7 @@ const (
 
 // run reports each ReportInterval until ctx ends.
 func (u *usage) run(ctx context.Context) {
-	ticker := time.NewTicker(u.v.config.ReportInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			u.report(ctx)
-		}
-	}
+	loop.Every(ctx, u.v.config.ReportInterval, nil, func() { u.report(ctx) })
 }
 
 // report sends the reports that failed before, and then what has been counted since. It

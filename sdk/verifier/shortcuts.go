@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
@@ -226,10 +227,7 @@ func (s *shortcuts) write(slot *shortcut, change func()) {
 	if n := slot.state.Swap(turn) & counted; n > 0 {
 		s.displaced = append(s.displaced, uses{slot.record.Load(), slot.version.Load(), n, tick(slot.last.Load())})
 		if len(s.displaced) >= s.maxDisplaced {
-			select {
-			case s.crowded <- struct{}{}:
-			default:
-			}
+			loop.Wake(s.crowded)
 		}
 	}
 	change()

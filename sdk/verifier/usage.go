@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
@@ -287,15 +288,5 @@ func (u *usage) outstanding() (kinds int, uses uint64) {
 // were removed: their uses keep the records of keys in memory. A slow report does not
 // delay it.
 func (u *usage) gather(ctx context.Context) {
-	ticker := time.NewTicker(gatherEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-u.v.shortcuts.crowded:
-		case <-ticker.C:
-		}
-		u.collect()
-	}
+	loop.Every(ctx, gatherEvery, u.v.shortcuts.crowded, u.collect)
 }

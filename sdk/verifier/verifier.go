@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
@@ -314,12 +315,7 @@ func (v *Verifier) acceptNothing() {
 }
 
 // pollNow makes follow poll the feed at once instead of at the next interval.
-func (v *Verifier) pollNow() {
-	select {
-	case v.kick <- struct{}{}:
-	default:
-	}
-}
+func (v *Verifier) pollNow() { loop.Wake(v.kick) }
 
 // revalidateAfter returns the age at which the record of a key is fetched again. It
 // depends on the id, so that records are spread over the third quarter of recordLife.

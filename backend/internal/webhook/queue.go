@@ -16,6 +16,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/claim"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/panics"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 )
 
 // queue has a hook and the events that wait for it.
@@ -79,12 +80,7 @@ func newQueue(m *means, name string) *queue {
 // outbox returns the folder with the events that wait for this hook.
 func (q *queue) outbox() store.Folder { return q.outboxes.In(q.name) }
 
-func (q *queue) wakeUp() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
-}
+func (q *queue) wakeUp() { loop.Wake(q.wake) }
 
 // exists reports whether the hook could be read and is not deleted. The caller
 // holds mu.

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/panics"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 )
 
 // stopWait bounds how long Stop waits for storage calls that are under way.
@@ -48,12 +49,7 @@ func (w *Worker) Start(task func(context.Context) error) {
 }
 
 // Wake makes the task run soon. It returns at once.
-func (w *Worker) Wake() {
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
-}
+func (w *Worker) Wake() { loop.Wake(w.wake) }
 
 // Stop ends the worker. It waits at most a second for the task to return.
 func (w *Worker) Stop(after func(time.Duration) <-chan time.Time) {

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 )
 
 const (
@@ -50,18 +52,7 @@ func OpenLogs(stdout, stderr io.Writer, level slog.Level) *Logs {
 	l.stderr.open(stderr)
 	l.requests = slog.New(slog.NewJSONHandler(&l.stdout, nil))
 	l.events = slog.New(slog.NewJSONHandler(&l.stderr, &slog.HandlerOptions{Level: level}))
-	l.watching.Go(func() {
-		ticker := time.NewTicker(lossInterval)
-		defer ticker.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-ticker.C:
-				l.reportLoss()
-			}
-		}
-	})
+	l.watching.Go(func() { loop.Every(ctx, lossInterval, nil, l.reportLoss) })
 	return l
 }
 
@@ -119,10 +110,7 @@ func (s *stream) Write(line []byte) (int, error) {
 		return len(line), nil
 	}
 	s.waiting = append(s.waiting, line...)
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	loop.Wake(s.wake)
 	return len(line), nil
 }
 

@@ -7,6 +7,8 @@ import (
 	"os"
 	"runtime"
 	"time"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 )
 
 const (
@@ -60,20 +62,13 @@ func FitProcessors(ctx context.Context) {
 	}
 	defer runtime.GOMAXPROCS(p.most)
 	runtime.GOMAXPROCS(p.now)
-	ticker := time.NewTicker(processorsEvery)
-	defer ticker.Stop()
 	at := time.Now()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	loop.Every(ctx, processorsEvery, nil, func() {
 		now := time.Now()
 		usedNow, _ := processorTime()
 		if n := p.look(float64(usedNow-used) / float64(max(now.Sub(at), 1))); n != runtime.GOMAXPROCS(0) {
 			runtime.GOMAXPROCS(n)
 		}
 		at, used = now, usedNow
-	}
+	})
 }

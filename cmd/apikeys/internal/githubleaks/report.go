@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
@@ -247,10 +248,8 @@ func insist(ctx context.Context, do func() error) error {
 		if !vaultclient.IsUnavailable(err) && !errors.Is(err, errPartly) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.Sleep(ctx, pause) {
 			return err
-		case <-time.After(pause):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/backup"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/console"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/vaultclient"
 )
 
@@ -95,9 +96,6 @@ func followChanges(ctx context.Context, s *session, name string) error {
 			s.Note("%s %s", console.Date(s.Now()), state)
 			said = state
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		loop.Sleep(ctx, pause)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/leaks"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/loop"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
@@ -104,9 +105,7 @@ func askForImports(ctx context.Context, s *session, id string, digests []string)
 		if !engine.IsLimited(err) || attempt == attempts {
 			return answer, err
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !loop.Sleep(ctx, time.Second) {
 			return nil, ctx.Err()
 		}
 	}
