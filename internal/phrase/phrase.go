@@ -25,3 +25,11 @@ func Few(names []string, most, all int) string {
 	}
 	return text
 }
+
+// AtMost returns the first most names, and one more item that counts the rest, if there is any.
+func AtMost(names []string, most int) []string {
+	if len(names) <= most {
+		return names
+	}
+	return append(names[:most:most], fmt.Sprintf("and %d more", len(names)-most))
+}

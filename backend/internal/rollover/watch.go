@@ -16,6 +16,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // Watch knows how the clients of a mount use its keys, and records in the keys what that means for
@@ -284,8 +285,5 @@ func laggardNames(laggards []Laggard) string {
 		}
 		names = append(names, name)
 	}
-	if over := len(names) - maxNamed; over > 0 {
-		names = append(names[:maxNamed], fmt.Sprintf("and %d more", over))
-	}
-	return strings.Join(names, ", ")
+	return strings.Join(phrase.AtMost(names, maxNamed), ", ")
 }

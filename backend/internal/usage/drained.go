@@ -14,6 +14,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage/page"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/verifiers"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // leastQuiet is the least quiet period for a version whose use is not known back to when it was
@@ -138,10 +139,7 @@ func instancesOn(k *keyring.Key, number int) []string {
 		}
 	}
 	slices.Sort(lagging)
-	if over := len(lagging) - page.MaxSources; over > 0 {
-		lagging = append(lagging[:page.MaxSources], fmt.Sprintf("and %d more", over))
-	}
-	return lagging
+	return phrase.AtMost(lagging, page.MaxSources)
 }
 
 // recheckAfter returns how long to wait before the next look at a version that is quiet but has

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
@@ -128,10 +129,7 @@ func list(header []string) string {
 			names = append(names, fmt.Sprintf("%q", column))
 		}
 	}
-	if more := len(names) - maxShown; more > 0 {
-		names = append(names[:maxShown], fmt.Sprintf("and %d more", more))
-	}
-	return strings.Join(names, ", ")
+	return strings.Join(phrase.AtMost(names, maxShown), ", ")
 }
 
 // Typeable returns the name of a column as it can be typed after -map and -metadata: without
