@@ -62,8 +62,7 @@ func TestClusterKeepsKeysAliveAndRotatingOverFailovers(t *testing.T) {
 		p.m = standby
 		eventually(t, 20*time.Second, func() error { _, err := standby.tryVerify(p.current); return err })
 		p.holdsAfter("asking a standby")
-		p.old, p.current = p.current, standby.rotate("acme", "force", true)
-		p.deadline = m.accepts(p.old).AcceptedUntil
+		p.rotates()
 		m.accepts(p.current)
 		l := standby.creds("trading")
 		m.accepts(l.apiKey)
@@ -84,8 +83,7 @@ func TestClusterKeepsKeysAliveAndRotatingOverFailovers(t *testing.T) {
 	m.srv.Kill(t)
 	m.srv = cluster.Leader(t)
 	p.holdsAfter("the death of the leader")
-	p.old, p.current = p.current, m.rotate("acme", "force", true)
-	p.deadline = m.accepts(p.old).AcceptedUntil
+	p.rotates()
 	eventually(t, 4*time.Minute, func() error {
 		// On a slow machine, the nodes may elect another leader meanwhile.
 		got, err := m.tryInfo("often")

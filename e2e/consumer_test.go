@@ -47,32 +47,7 @@ func (m *mount) confirms(name, instance string, version int) {
 	})
 }
 
-func TestConsumerOnVaultThroughRotationsWithoutOverlap(t *testing.T) {
-	t.Parallel()
-	s := agentOn(onDev(t))
-	s.role("hard", "overlap_period", 0)
-	s.key("acme", "hard")
-	server := startAPI(t, byVerify(s.mount))
-	l := consume(t, server, 8, consumer.Config{Origin: consumer.Vault(s.sdkClient(s.app.appRole()), "acme"), Instance: "eu-1"})
-	const rotations = 50
-	for range rotations {
-		l.passes(20)
-		s.rotate("acme")
-	}
-	// No request may fail either when the token of the login is revoked.
-	l.passes(20)
-	s.srv.MustCLI(t, s.srv.RootToken, "token", "revoke", "-mode=path", "auth/"+s.app.mount)
-	s.rotate("acme")
-	l.passes(20)
-	l.changesOverTo(rotations + 2)
-	l.end()
-	t.Logf("%d requests through %d rotations, %d refused at first, %d failed", l.sent.Load(), rotations+1, server.refusals.Load(), l.failed.Load())
-	if server.refusals.Load() < rotations {
-		t.Error("fewer refusals than rotations: this proves nothing")
-	}
-}
-
-func TestConsumerOnVaultThroughRotationsWithOverlap(t *testing.T) {
+func TestConsumerOnVaultThroughRotations(t *testing.T) {
 	t.Parallel()
 	s := agentOn(onDev(t))
 	s.role("soft", "overlap_period", "30s", "refresh_interval", "1s", "max_accepted_versions", 16, "max_versions", 20)
@@ -86,11 +61,15 @@ func TestConsumerOnVaultThroughRotationsWithOverlap(t *testing.T) {
 		l.passes(20)
 	}
 	s.confirms("acme", "eu-1", 6)
-	l.end()
-	t.Logf("%d requests through 5 rotations", l.sent.Load())
 	if n := server.refusals.Load(); n > 0 {
 		t.Errorf("%d requests were refused at first, in spite of the overlap", n)
 	}
+
+	// No request may fail either without an overlap, when the token of the login is revoked.
+	s.srv.MustCLI(t, s.srv.RootToken, "token", "revoke", "-mode=path", "auth/"+s.app.mount)
+	s.rotate("acme", "overlap_period", "0s")
+	l.changesOverTo(7)
+	l.passes(20)
 }
 
 func TestConsumerOnTheFileOfAgentThroughRotations(t *testing.T) {

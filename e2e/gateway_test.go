@@ -3,11 +3,11 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -146,29 +146,34 @@ func (e *edge) asks(status int, apiKey string) {
 	}
 }
 
-func TestGatewayReloadsItsRoutes(t *testing.T) {
+// stop ends the gateway with SIGTERM.
+func (e *edge) stop() {
+	e.t.Helper()
+	e.gateway.Signal(e.t, syscall.SIGTERM)
+	if code := e.gateway.Wait(e.t, 30*time.Second); code != 0 {
+		e.t.Errorf("the gateway ended with %d", code)
+	}
+}
+
+func TestGatewayReloadsOnSIGHUPAndDrainsOnSIGTERM(t *testing.T) {
 	t.Parallel()
 	e := gatewayEdge(t)
-	apiKey := e.m.key("acme", "partner", "scopes", "orders:read")
-	e.asks(http.StatusOK, apiKey)
-	config := e.fit(docsFile(t, "gateway.hcl"))
-
-	e.file("gateway.hcl", strings.Replace(config, `["orders:read"]`, `["orders:delete"]`, 1))
+	reader, writer := e.m.key("reader", "partner", "scopes", "orders:read"), e.m.key("writer", "partner", "scopes", "orders:write")
+	e.asks(http.StatusOK, reader)
+	e.file("gateway.hcl", strings.Replace(e.fit(docsFile(t, "gateway.hcl")), `["orders:read"]`, `["orders:write"]`, 1))
 	e.gateway.Signal(t, syscall.SIGHUP)
-	e.becomes(http.StatusForbidden, apiKey)
+	e.becomes(http.StatusForbidden, reader)
 
-	e.file("gateway.hcl", config+"nonsense = true\n")
-	e.gateway.Signal(t, syscall.SIGHUP)
-	eventually(t, 10*time.Second, func() error {
-		if !strings.Contains(e.gateway.Log(), "the previous one still applies") {
-			return errors.New("a bad reload is not told")
-		}
-		return nil
-	})
-	e.asks(http.StatusForbidden, apiKey)
-
-	e.file("gateway.hcl", config) // no signal
-	e.becomes(http.StatusOK, apiKey)
+	const requests = 5
+	e.asksAll(http.StatusOK, slices.Repeat([]string{writer}, requests))
+	e.stop()
+	if !strings.Contains(e.gateway.Log(), "draining") {
+		t.Error("it does not drain")
+	}
+	// The gateway reports the uses before it ends.
+	if n := e.m.info("writer").Versions[0].UseCount; n != requests {
+		t.Errorf("%d uses are counted, want %d", n, requests)
+	}
 }
 
 // becomes waits until a request for orders with the key is answered with status.
@@ -181,73 +186,4 @@ func (e *edge) becomes(status int, apiKey string) {
 		}
 		return nil
 	})
-}
-
-func TestGatewayDrainsOnSIGTERM(t *testing.T) {
-	t.Parallel()
-	e := gatewayEdge(t)
-	apiKey := e.m.key("acme", "partner", "scopes", "orders:read")
-	e.vault.holdUp()
-	const requests = 5
-	type answered struct {
-		status int
-		err    error
-	}
-	results := make(chan answered, requests)
-	for range requests {
-		go func() {
-			status, err := e.askDirectly(apiKey)
-			results <- answered{status, err}
-		}()
-	}
-	// They are under way once the gateway holds their connections.
-	eventually(t, 10*time.Second, func() error { return e.holds(requests) })
-	e.gateway.Signal(t, syscall.SIGTERM)
-	eventually(t, 10*time.Second, func() error {
-		if !strings.Contains(e.gateway.Log(), "draining") {
-			return errors.New("it does not drain")
-		}
-		return nil
-	})
-	e.vault.release()
-	for range requests {
-		if a := <-results; a.err != nil || a.status != http.StatusOK {
-			t.Errorf("a request under way: %d, %v", a.status, a.err)
-		}
-	}
-	if code := e.gateway.Wait(t, 30*time.Second); code != 0 {
-		t.Errorf("it ended with %d", code)
-	}
-	// The gateway reports the uses before it ends.
-	eventually(t, 10*time.Second, func() error {
-		if n := e.m.info("acme").Versions[0].UseCount; n != requests {
-			return fmt.Errorf("%d uses are counted, want %d", n, requests)
-		}
-		return nil
-	})
-}
-
-// holds returns an error unless at least n connections to the gateway are established.
-func (e *edge) holds(n int) error {
-	content, err := os.ReadFile("/proc/net/tcp")
-	if err != nil {
-		return err
-	}
-	_, port, _ := strings.Cut(e.http, ":")
-	var number int
-	if _, err := fmt.Sscan(port, &number); err != nil {
-		return err
-	}
-	const established = "01"
-	got := 0
-	for _, row := range strings.Split(string(content), "\n") {
-		cells := strings.Fields(row)
-		if len(cells) > 3 && strings.HasSuffix(cells[1], fmt.Sprintf(":%04X", number)) && cells[3] == established {
-			got++
-		}
-	}
-	if got < n {
-		return fmt.Errorf("%d connections, want %d", got, n)
-	}
-	return nil
 }

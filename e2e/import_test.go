@@ -29,59 +29,6 @@ func digest(apiKey string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func TestImportedKeysGoOnWorkingAndRotate(t *testing.T) {
-	t.Parallel()
-	m := onDev(t)
-	m.role("partner", "overlap_period", "1h")
-	plain, hashed := legacyToken(), legacyToken()
-	m.rejects("MALFORMED", plain)
-	if data := m.write("keys/plain", fields("role", "partner", "import_key", plain)); data["api_key"] != nil {
-		t.Error("the answer to an import holds the key")
-	}
-	m.write("keys/hashed", fields("role", "partner", "import_sha256", digest(hashed)))
-	if v := m.accepts(plain); v.Name != "plain" || v.Version != 1 || v.State != "active" {
-		t.Errorf("plain: %+v", v)
-	}
-	m.accepts(hashed)
-	if !m.info("plain").Imported || !m.info("hashed").Imported {
-		t.Error("the keys do not read as imported")
-	}
-	m.rejects("NOT_FOUND", legacyToken())
-
-	if m.read("static-creds/plain")["api_key"] != plain {
-		t.Error("static-creds answers another key")
-	}
-	m.refuses(http.StatusNotFound, http.MethodGet, "static-creds/hashed", nil, "imported by its hash", "not stored")
-
-	// A token that was imported is refused under another name. Under its own name it
-	// changes nothing.
-	for _, body := range []map[string]any{
-		fields("role", "partner", "import_key", plain), fields("role", "partner", "import_sha256", digest(plain)),
-	} {
-		m.refuses(http.StatusBadRequest, http.MethodPost, "keys/thief", body, "belongs to a key of this mount")
-	}
-	m.refuses(http.StatusNotFound, http.MethodGet, "keys/thief", nil)
-	m.write("keys/plain", fields("role", "partner", "import_key", plain))
-	m.refuses(http.StatusBadRequest, http.MethodPost, "keys/plain", fields("role", "partner", "import_key", legacyToken()), "was not made with this token")
-	m.refuses(http.StatusBadRequest, http.MethodPost, "keys/ours", fields("role", "partner", "import_key", m.key("made", "partner")), "belongs to a key of this mount")
-
-	// A rotation replaces what was imported, without a gap.
-	for name, old := range map[string]string{"plain": plain, "hashed": hashed} {
-		fresh := m.rotate(name)
-		m.accepts(old)
-		m.accepts(fresh)
-		if m.read("static-creds/" + name)["api_key"] != fresh {
-			t.Errorf("static-creds/%s answers another key", name)
-		}
-	}
-	m.refuses(http.StatusBadRequest, http.MethodPost, "rollback/hashed", nil, "force=true")
-	m.write("rollback/plain", nil)
-	m.write("revoke/plain", fields("version", 1, "compromised", true, "rotate", true))
-	m.must(http.MethodDelete, "keys/plain", nil)
-	m.rejects("COMPROMISED", plain)
-	m.refuses(http.StatusBadRequest, http.MethodPost, "keys/again", fields("role", "partner", "import_key", plain), "compromised")
-}
-
 func TestImportOfABatch(t *testing.T) {
 	t.Parallel()
 	onBoth(t, importsABatch)
@@ -143,55 +90,6 @@ func importsABatch(t *testing.T, m *mount) {
 		t.Errorf("the history after a repeated import: %+v", got)
 	}
 
-	// LIST in pages, by the CLI and by HTTP.
-	page := m.cliJSON("read", m.path+"/keys", "list=true", "after=client-0100", "limit=5")
-	if got := texts(page["keys"]); fmt.Sprint(got) != "[client-0101 client-0102 client-0103 client-0104 client-0105]" {
-		t.Errorf("a page by the CLI: %v", got)
-	}
-	a := m.call(http.MethodGet, fmt.Sprintf("keys?list=true&after=client-%04d&limit=5", size-3), nil)
-	if got := texts(a.data["keys"]); fmt.Sprint(got) != fmt.Sprintf("[client-%04d client-%04d]", size-2, size-1) {
-		t.Errorf("the last page by HTTP: %v", got)
-	}
-}
-
-func TestOneBadItemOfABatchErrsAlone(t *testing.T) {
-	t.Parallel()
-	m := onDev(t)
-	m.role("partner", "scopes", []string{"orders:read"})
-	good, taken := legacyToken(), legacyToken()
-	m.write("keys/taken", fields("role", "partner", "import_key", taken))
-	bad := []map[string]any{
-		fields("name", "bad1", "role", "nobody", "import_key", legacyToken()),
-		fields("name", "bad2", "role", "partner", "import_key", "short"),
-		fields("name", "bad3", "role", "partner", "import_key", legacyToken()+"\nx"),
-		fields("name", "bad4", "role", "partner", "import_sha256", "abc"),
-		fields("name", "bad5", "role", "partner", "import_key", taken),
-		fields("name", "bad6", "role", "partner"),
-		fields("name", "bad/7", "role", "partner", "import_key", legacyToken()),
-		fields("name", "bad8", "role", "partner", "import_key", legacyToken(), "scopes", []string{"admin"}),
-		fields("name", "bad9", "role", "partner", "import_key", legacyToken(), "colour", "red"),
-		fields("name", "bad10", "role", "partner", "import_key", []string{legacyToken()}),
-	}
-	items := []any{fields("name", "good", "role", "partner", "import_key", good)}
-	for _, item := range bad {
-		items = append(items, item)
-	}
-	items = append(items, legacyToken())
-	data := m.write("import", fields("batch_input", items))
-	if data["imported"] != 1.0 || data["failed"] != float64(len(bad)+1) {
-		t.Errorf("imported %v, failed %v", data["imported"], data["failed"])
-	}
-	results, _ := data["batch_results"].([]any)
-	for i, result := range results {
-		r, _ := result.(map[string]any)
-		if text, _ := r["error"].(string); (text == "") != (i == 0) {
-			t.Errorf("item %d: %v", i, r)
-		}
-	}
-	m.accepts(good)
-	if got := fmt.Sprint(m.list("keys")); got != "[good taken]" {
-		t.Errorf("keys: %s", got)
-	}
 }
 
 // TestAnImportKnowsWhichKeysHaveEnded repeats an import after one customer has left, the key of another

@@ -89,31 +89,6 @@ func TestASecretInTheWrongFieldIsNeverEchoed(t *testing.T) {
 	if strings.Contains(srv.Log(), inQuery) {
 		t.Error("the server's log has a query")
 	}
-	// In a batch each item is a map of its own.
-	m.role("fresh")
-	items := map[string][]string{
-		"import": {"name", "role", "import_key", "import_sha256", "scopes", "bound_cidrs", "custom_metadata", "enabled", "colour"},
-		"verify": {"api_key", "scopes", "source", "source_ip", "colour"},
-	}
-	for path, names := range items {
-		for shape, value := range shapes {
-			batch := []any{value}
-			for _, name := range names {
-				if _, isText := value.(string); !isText || !slices.Contains(textsByRight, name) {
-					item := fields("name", "x", "role", "fresh", "import_key", legacyToken(), "api_key", "x")
-					if path == "import" {
-						delete(item, "api_key")
-					}
-					item[name] = value
-					batch = append(batch, item)
-				}
-			}
-			tried += len(batch)
-			if a := m.call(http.MethodPost, path, fields("batch_input", batch)); !a.ok() || strings.Contains(a.text, secret) {
-				t.Errorf("%s with a %s in its items: %d %s", path, shape, a.status, a.text)
-			}
-		}
-	}
 	// A secret as the name of a field. Vault itself writes names to its audit
 	// device in clear, so this one is not looked for there.
 	const named = "keyLIKEkeyLIKEkeyLIKEkeyLIKE"

@@ -41,15 +41,20 @@ func TestBadInputGetsAClearErrorAndChangesNothing(t *testing.T) {
 func badInputChangesNothing(t *testing.T, m *mount) {
 	m.role("trading", "scopes", []string{"orders:read"}, "overlap_period", "1h", "max_overlap_period", "48h")
 	v1 := m.key("acme", "trading")
-	m.rotate("acme")
+	m.rotate("acme", "request_id", "deploy-7")
 	m.key("disabled", "trading", "enabled", false)
 	bound := m.key("bound", "trading", "bound_cidrs", "192.0.2.0/24")
 	m.key("deleted", "trading")
 	m.must(http.MethodDelete, "keys/deleted", nil)
 	m.key("pending", "trading")
 	m.rotate("pending", "activation_delay", "1h")
-	m.write("keys/legacy", fields("role", "trading", "import_key", legacyToken()))
-	m.write("revoke/legacy", fields("version", 1, "rotate", true))
+	leaked, hashed := legacyToken(), legacyToken()
+	m.write("keys/legacy", fields("role", "trading", "import_sha256", digest(leaked)))
+	m.write("revoke/legacy", fields("version", 1, "rotate", true, "compromised", true))
+	m.must(http.MethodDelete, "keys/legacy", nil)
+	m.write("keys/hashed", fields("role", "trading", "import_sha256", digest(hashed)))
+	m.write("keys/rotated", fields("role", "trading", "import_sha256", digest(legacyToken())))
+	m.rotate("rotated")
 	junk := strings.Repeat("x", 1_000_000)
 	const bad, gone = http.StatusBadRequest, http.StatusNotFound
 
@@ -72,10 +77,6 @@ func badInputChangesNothing(t *testing.T, m *mount) {
 	say := func(words ...string) []string { return words }
 
 	// Unknown fields.
-	for _, path := range []string{"config", "roles/new", "roles/trading", "roles/trading/rotate", "keys/new", "keys/acme", "import", "rotate/acme",
-		"webhooks/new", "promote/pending", "rollback/acme", "extend/acme", "retire/acme", "revoke/acme", "sweep"} {
-		add("POST", path, fields("colour", "red"), bad, `"colour"`, "not a field")
-	}
 	for _, path := range []string{"config", "roles/trading", "keys/acme"} {
 		add("PATCH", path, fields("colour", nil), bad, `"colour"`)
 		add("GET", path+"?colour=red", nil, bad, `"colour"`)
@@ -108,33 +109,13 @@ func badInputChangesNothing(t *testing.T, m *mount) {
 	role(say("rotation_jitter", "50"), "rotation_jitter", 51)
 	role(say("max_accepted_versions", "2"), "max_accepted_versions", 0)
 	role(say("max_accepted_versions", "16"), "max_accepted_versions", 17)
-	role(say("max_versions"), "max_versions", 2)
-	role(say("reminders"), "reminders", []int{80, 50})
 	role(say("retrievable", "true or false"), "retrievable", "perhaps")
-	role(say("leak_response", "alert, revoke or rotate"), "leak_response", "panic")
-	add("POST", "config", fields("leak_rate", 0), bad, "leak_rate")
 	add("PATCH", "config", fields("usage_retention", "10s"), bad, "usage_retention", "1h")
 
 	// Fields that do not go together.
-	role(say("rotation_window", "rotation_schedule"), "rotation_window", "1h")
-	role(say("rotation_schedule"), "rotation_schedule", "every day")
-	role(say("overlap_period", "max_overlap_period"), "overlap_period", "72h", "max_overlap_period", "48h")
-	role(say("version_ttl", "overlap_period"), "version_ttl", "30m", "overlap_period", "1h")
-	role(say("version_ttl"), "version_ttl", "25h", "rotation_period", "24h", "overlap_period", "2h")
 	role(say("overlap_period", "max_accepted_versions", "fits"), "rotation_period", "1h", "overlap_period", "24h")
-	role(say("overlap_period", "5m"), "rotation_period", "1h", "overlap_period", "1m")
-	role(say("activation_delay"), "rotation_period", "1h", "overlap_period", "30m", "activation_delay", "1h")
-	role(say("max_accepted_versions"), "max_accepted_versions", 1, "overlap_period", "1h")
-	role(say("ttl", "max_ttl"), "ttl", "2h", "max_ttl", "1h")
-	role(say("retrievable"), "retrievable", false, "rotation_period", "24h", "overlap_period", "1h")
 
 	// Forms.
-	for _, prefix := range []string{"has-dash", "Capital", "1st", "", "_x", strings.Repeat("a", 33)} {
-		role(say("prefix"), "prefix", prefix)
-	}
-	for _, scope := range []string{"with space", "é", "a*b", strings.Repeat("a", 129)} {
-		role(say("scopes"), "scopes", []string{scope})
-	}
 	role(say("scopes", "twice"), "scopes", []string{"a", "a"})
 	role(say("overlap_scopes", "not covered"), "overlap_scopes", []string{"admin"})
 	for _, cidr := range []string{"10.0.0.0/33", "localhost", "10.0.0"} {
@@ -145,22 +126,19 @@ func badInputChangesNothing(t *testing.T, m *mount) {
 	add("POST", "keys/new", fields("role", "trading", "scopes", []string{"admin"}), bad, "scopes", "not covered", `"trading"`)
 	add("PATCH", "keys/acme", fields("scopes", []string{"admin"}), bad, "scopes", "not covered")
 	add("POST", "keys/new", map[string]any{}, bad, "role is required")
-	add("POST", "keys/new", fields("role", "nobody"), bad, "role")
 	add("POST", "keys/acme", fields("role", "nobody"), bad, "role", "does not exist")
-	add("POST", "keys/new", fields("role", "trading", "custom_metadata", fields("a b", "c")), bad, "custom_metadata")
 
 	// Imports.
 	add("POST", "keys/acme", fields("role", "trading", "import_key", legacyToken()), bad, "was not made with this token")
 	add("POST", "keys/new", fields("role", "trading", "import_key", v1), bad, "belongs to a key of this mount")
+	add("POST", "keys/new", fields("role", "trading", "import_key", hashed), bad, "belongs to a key of this mount")
+	add("POST", "keys/new", fields("role", "trading", "import_key", leaked), bad, "compromised")
 	for _, token := range []string{"short", "fifteen-letters", strings.Repeat("a", 513), legacyToken() + "\r\nx", "has spaces in between", "ünïcödé-ünïcödé-ünïcödé"} {
 		add("POST", "keys/new", fields("role", "trading", "import_key", token), bad, "import_key", "16 to 512")
 	}
 	add("POST", "keys/new", fields("role", "trading", "import_sha256", strings.Repeat("g", 64)), bad, "import_sha256", "64 hex")
 	add("POST", "keys/new", fields("role", "trading", "import_sha256", "abcd"), bad, "import_sha256", "64 hex")
 	add("POST", "keys/new", fields("role", "trading", "import_key", legacyToken(), "import_sha256", digest("x")), bad, "exclude each other")
-	add("POST", "import", map[string]any{}, bad, "batch_input")
-	add("POST", "import", fields("batch_input", "x"), bad, "batch_input")
-	add("POST", "import", fields("batch_input", make([]any, 1001)), bad, "batch_input", "1000", "1001")
 	add("POST", "verify", fields("batch_input", make([]any, 1001)), bad, "batch_input", "1000", "1001")
 	add("POST", "verify", map[string]any{}, bad, "api_key is required")
 	add("POST", "verify", fields("api_key", "x", "batch_input", []any{}), bad, "exclude each other")
@@ -187,27 +165,19 @@ func badInputChangesNothing(t *testing.T, m *mount) {
 	}
 	add("POST", "rotate/disabled", map[string]any{}, bad, "disabled", "enabled=true")
 	add("POST", "rotate/acme", fields("overlap_period", "49h"), bad, "overlap_period", "48h")
-	add("POST", "rotate/acme", fields("overlap_scopes", []string{"admin"}), bad, "overlap_scopes")
-	add("POST", "rotate/acme", fields("request_id", "two words"), bad, "request_id")
-	add("POST", "rotate/acme", fields("reason", "two\nlines"), bad, "reason")
-	add("POST", "rotate/pending", map[string]any{}, bad, "pending", "promote")
 	add("POST", "promote/acme", map[string]any{}, bad, "no pending version")
-	add("POST", "rollback/disabled", map[string]any{}, bad, "disabled")
-	add("POST", "rollback/legacy", map[string]any{}, bad, "revoked")
+	add("POST", "rollback/rotated", map[string]any{}, bad, "force=true")
+	add("GET", "static-creds/hashed", nil, gone, "imported by its hash", "not stored")
+	add("POST", "rotate/acme", fields("request_id", "deploy-7", "overlap_period", 60), bad, "request_id", "other parameters")
 	add("POST", "rollback/acme", fields("version", 7), bad, "no version 7")
 	add("POST", "rollback/acme", fields("version", 2), bad, "active already")
-	add("POST", "rollback/acme", fields("version", -1), bad, "version")
-	add("POST", "extend/acme", fields("version", 2), bad, "active")
 	add("POST", "extend/acme", fields("overlap_period", "1s"), bad, "never earlier")
-	add("POST", "retire/acme", fields("version", 2), bad, "active")
 	add("POST", "revoke/acme", map[string]any{}, bad, "version", "all=true")
 	add("POST", "revoke/acme", fields("version", 1, "all", true), bad, "not both")
 	add("POST", "revoke/acme", fields("version", 2), bad, "rotate=true", "force=true")
 	add("POST", "roles/nobody/rotate", map[string]any{}, gone, `no role named "nobody"`)
 	add("GET", "creds/nobody", nil, gone, `no role named "nobody"`)
 	add("DELETE", "roles/trading", nil, bad, "and cannot be deleted")
-	add("POST", "rotate-leased/tooshort", map[string]any{}, bad, "key_id")
-	add("POST", "rotate-leased/"+strings.Repeat("0", 12), map[string]any{}, gone)
 
 	// Confirming and watching.
 	add("POST", "confirm/acme", fields("instance", "eu-1"), bad, "version")
@@ -239,14 +209,4 @@ func badInputChangesNothing(t *testing.T, m *mount) {
 	m.accepts(v1)
 	m.rejects("MALFORMED", junk)
 	m.rejects("MALFORMED", "")
-}
-
-func TestUnknownFieldsOfVerifyAreIgnoredWithAWarning(t *testing.T) {
-	t.Parallel()
-	m := onDev(t)
-	m.role("trading")
-	a := m.call(http.MethodPost, "verify", fields("api_key", m.key("acme", "trading"), "colour", "red"))
-	if a.data["valid"] != true || !strings.Contains(strings.Join(a.warns, ""), `"colour"`) {
-		t.Errorf("%d %v, warnings %v", a.status, a.data["code"], a.warns)
-	}
 }

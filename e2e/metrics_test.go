@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -257,16 +256,5 @@ func TestMetricsPolicyReadsTheMetricsAndNothingElse(t *testing.T) {
 	if resp.StatusCode != http.StatusOK || !strings.HasPrefix(resp.Header.Get("Content-Type"), "text/plain; version=0.0.4") {
 		t.Errorf("metrics: %s, %s", resp.Status, resp.Header.Get("Content-Type"))
 	}
-	if a, err := scraper.send(http.MethodPost, "auth/token/renew-self", map[string]any{}); err != nil || !a.ok() {
-		t.Errorf("renew-self: %v, %v", a, err)
-	}
-	for _, path := range []string{"info", "config", "keys/acme", "rollovers/acme", "metrics/x"} {
-		if a := scraper.call(http.MethodGet, path, nil); a.status != http.StatusForbidden {
-			t.Errorf("GET %s: %d", path, a.status)
-		}
-	}
-	if a := scraper.call(http.MethodPost, "verify", fields("api_key", "nobody's")); a.status != http.StatusForbidden {
-		t.Errorf("verify: %d", a.status)
-	}
-	m.refuses(http.StatusBadRequest, http.MethodGet, "metrics?"+url.Values{"nonsense": {"1"}}.Encode(), nil, "nonsense")
+	scraper.refuses(http.StatusForbidden, http.MethodGet, "metrics/x", nil) // everyRequest has the other paths
 }

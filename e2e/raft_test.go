@@ -42,7 +42,7 @@ func midOverlap(m *mount) pair {
 }
 
 // holdsAfter checks the pair, once the server serves the mount again.
-func (p pair) holdsAfter(what string) {
+func (p *pair) holdsAfter(what string) {
 	p.m.t.Helper()
 	eventually(p.m.t, 30*time.Second, func() error {
 		_, err := p.m.tryVerify(p.current)
@@ -66,16 +66,27 @@ func TestRolloverOnRaft(t *testing.T) {
 	m := onRaft(t)
 	m.role("trading", "overlap_period", "5s")
 	v1 := m.key("acme", "trading")
-	startClient(t, m)
+	c := startClient(t, m)
 	v2 := m.rotate("acme")
 	m.accepts(v2)
 	m.endsOnTime(v1)
+	c.changesOverTo(2)
 	m.write("rollback/acme", nil)
 	m.accepts(v1)
 	m.endsOnTime(v2)
+	c.changesOverTo(1)
 }
 
-func TestKeysOutliveSealRestartAndKill(t *testing.T) {
+// rotates makes the current version of the pair its old one.
+func (p *pair) rotates() {
+	p.m.t.Helper()
+	p.old, p.current = p.current, p.m.rotate(p.name, "force", true)
+	p.deadline = p.m.accepts(p.old).AcceptedUntil
+}
+
+// TestKeysOutliveEveryKindOfRestart also checks that each start of the plugin begins a new epoch
+// of the feed, however the one before ended.
+func TestKeysOutliveEveryKindOfRestart(t *testing.T) {
 	t.Parallel()
 	srv := ownRaft(t)
 	m := enable(t, srv, "apikeys")
@@ -83,47 +94,46 @@ func TestKeysOutliveSealRestartAndKill(t *testing.T) {
 	p := midOverlap(m)
 	short := m.key("short", "trading")
 	m.rotate("short", "overlap_period", "1s")
-
-	srv.Seal(t)
-	if _, err := m.tryVerify(p.current); err == nil {
-		t.Error("a sealed server verifies")
+	poll := func(last map[string]any) map[string]any {
+		return m.read(fmt.Sprintf("sync?verifier=eu-1&boot=e2e&epoch=%v&seq=%v", last["epoch"], last["seq"]))
 	}
-	srv.Unseal(t)
-	p.holdsAfter("seal and unseal")
-	srv.Restart(t)
-	p.holdsAfter("a restart")
-	srv.Kill(t)
-	srv.Start(t)
-	srv.Unseal(t)
-	p.holdsAfter("a power cut")
-	// A version whose overlap ended meanwhile is refused.
-	m.rejects("RETIRED", short)
+	feed := m.read("sync")
 
-	// The key can still be changed.
-	m.write("retire/acme", fields("force", true))
-	m.rejects("RETIRED", p.old)
-	m.accepts(m.rotate("acme"))
-	m.accepts(p.current)
-}
-
-func TestKeysOutliveTheirPluginProcess(t *testing.T) {
-	t.Parallel()
-	srv := ownRaft(t)
-	m := enable(t, srv, "apikeys")
-	m.role("trading", "overlap_period", "1h")
-	p := midOverlap(m)
-
-	killPlugin(t, srv)
-	p.holdsAfter("the kill of the plugin")
-	p.old, p.current = p.current, m.rotate("acme", "force", true)
-	p.deadline = m.accepts(p.old).AcceptedUntil
-	p.holdsAfter("a rotation after the kill of the plugin")
-
-	srv.ReloadPlugin(t, harness.PluginName)
-	p.holdsAfter("a reload")
+	for _, restart := range []struct {
+		what string
+		do   func()
+	}{
+		{"seal and unseal", func() {
+			srv.Seal(t)
+			if _, err := m.tryVerify(p.current); err == nil {
+				t.Error("a sealed server verifies")
+			}
+			srv.Unseal(t)
+		}},
+		{"a restart", func() { srv.Restart(t) }},
+		{"a power cut", func() { srv.Kill(t); srv.Start(t); srv.Unseal(t) }},
+		{"the kill of the plugin", func() { killPlugin(t, srv) }},
+		{"a reload", func() { srv.ReloadPlugin(t, harness.PluginName) }},
+	} {
+		restart.do()
+		p.holdsAfter(restart.what)
+		p.rotates()
+		p.holdsAfter("a rotation after " + restart.what)
+		next := poll(feed)
+		if next["reset"] != true || next["epoch"] == feed["epoch"] {
+			t.Errorf("after %s the feed answers %v, and before it %v", restart.what, next, feed)
+		}
+		feed = next
+	}
+	poll(feed)
+	if v := m.read("verifiers/eu-1"); v["live"] != true || v["boot"] != "e2e" || v["epoch"] != feed["epoch"] || v["behind"] != 0.0 {
+		t.Errorf("the verifier is %v", v)
+	}
 	if m.write("sweep", nil)["suspended"] != false {
 		t.Error("nothing runs by itself after a reload")
 	}
+	// A version whose overlap ended meanwhile is refused.
+	m.rejects("RETIRED", short)
 }
 
 // killPlugin kills the plugin processes of a server as a crash would.
@@ -197,8 +207,7 @@ func TestKeysOutliveAnUpgradeInPlaceAndADowngrade(t *testing.T) {
 	srv.UpgradeEngine(t, "apikeys", next.Version)
 	runs("v0.2.0")
 	p.holdsAfter("an upgrade")
-	p.old, p.current = p.current, m.rotate("acme")
-	p.deadline = m.accepts(p.old).AcceptedUntil
+	p.rotates()
 
 	srv.UpgradeEngine(t, "apikeys", pluginVersion)
 	runs(pluginVersion)
@@ -208,34 +217,6 @@ func TestKeysOutliveAnUpgradeInPlaceAndADowngrade(t *testing.T) {
 		t.Errorf("revoke a lease from before the upgrade: %v", err)
 	}
 	m.rejects("REVOKED", leased)
-}
-
-func TestScheduledRotationHappensByItself(t *testing.T) {
-	t.Parallel()
-	m := onRaft(t)
-	m.role("hourly", "rotation_period", "1m", "overlap_period", 0)
-	v1 := m.key("acme", "hourly")
-	creds := m.read("static-creds/acme")
-	if ttl, _ := creds["ttl"].(float64); ttl < 1 || ttl > 60 || creds["rotation_period"] != 60.0 {
-		t.Errorf("ttl %v, rotation_period %v", creds["ttl"], creds["rotation_period"])
-	}
-	planned := m.info("acme").NextRotation
-
-	// Nobody sweeps: it is the server's own tick, once a minute.
-	eventually(t, 4*time.Minute, func() error {
-		if got := m.info("acme").CurrentVersion; got != 2 {
-			return fmt.Errorf("the current version is %d", got)
-		}
-		return nil
-	})
-	m.rejects("RETIRED", v1)
-	v2, _ := m.read("static-creds/acme")["api_key"].(string)
-	m.accepts(v2)
-	for _, e := range activations(m.history("acme"))[1:] {
-		if e.Actor != "periodic" || e.Time.Before(planned) {
-			t.Errorf("rotated at %s by %s, planned for %s", e.Time, e.Actor, planned)
-		}
-	}
 }
 
 func TestAnOutageOfSeveralPeriodsIsOneRotation(t *testing.T) {
@@ -269,6 +250,7 @@ func TestAnOutageOfSeveralPeriodsIsOneRotation(t *testing.T) {
 			outage.up(t, srv)
 			back := time.Now()
 
+			// Nobody sweeps: it is the server's own tick, once a minute.
 			eventually(t, 150*time.Second, func() error {
 				info, err := m.tryInfo("acme")
 				if err == nil && info.CurrentVersion < 2 {
@@ -285,8 +267,8 @@ func TestAnOutageOfSeveralPeriodsIsOneRotation(t *testing.T) {
 					t.Errorf("version %d came %s after version %d, the period is %s", history[i].Version, apart, history[i-1].Version, period)
 				}
 			}
-			if first := history[1].Time; first.Before(back.Add(-30 * time.Second)) {
-				t.Errorf("rotated at %s, the server was back at %s", first, back)
+			if first := history[1]; first.Actor != "periodic" || first.Time.Before(back.Add(-30*time.Second)) {
+				t.Errorf("rotated at %s by %s, the server was back at %s", first.Time, first.Actor, back)
 			}
 		})
 	}

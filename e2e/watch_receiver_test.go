@@ -194,12 +194,11 @@ func (m *mount) hookInfo(name string) hookInfo {
 
 // rolloverInfo is the answer to reading rollovers/<name>.
 type rolloverInfo struct {
-	From         int      `json:"from"`
-	To           int      `json:"to"`
-	TrafficMoved float64  `json:"traffic_moved"`
-	Health       string   `json:"health"`
-	Evidence     []string `json:"evidence"`
-	Instances    []struct {
+	From      int      `json:"from"`
+	To        int      `json:"to"`
+	Health    string   `json:"health"`
+	Evidence  []string `json:"evidence"`
+	Instances []struct {
 		Instance string `json:"instance"`
 		Version  int    `json:"version"`
 	} `json:"instances"`

@@ -221,6 +221,9 @@ func TestARolloverOfTwoHundredClientsIsWatched(t *testing.T) {
 		history, kind := m.history(name), kinds[name]
 		v := m.info(name).version(1)
 		promoted := activations(history)[1].Time
+		if by := activations(history)[1].Actor; by != "root" {
+			t.Errorf("%s was rotated by %s, not by who has started the job", name, by)
+		}
 		if most := promoted.Add(longest); kind == "stuck" && !v.AcceptedUntil.Equal(most) {
 			t.Errorf("%s was accepted until %s, want %s", name, v.AcceptedUntil, most)
 		}
@@ -239,7 +242,8 @@ func TestARolloverOfTwoHundredClientsIsWatched(t *testing.T) {
 		}
 		if kind == "stuck" {
 			eventually(t, 10*time.Second, func() error {
-				if r := m.rollover(name); r.Health != "failed" || !slices.Equal(r.left(), []string{"us"}) {
+				r := m.rollover(name)
+				if r.Health != "failed" || !slices.Equal(r.left(), []string{"us"}) || !strings.Contains(strings.Join(r.Evidence, "; "), "version 1 was refused after its end") {
 					return fmt.Errorf("%s is %s: %v; left behind %v", name, r.Health, r.Evidence, r.left())
 				}
 				if !slices.ContainsFunc(m.history(name), func(e transition) bool { return e.Type == "rollover.failed" }) {
@@ -276,51 +280,5 @@ func (m *mount) leaves(names []string, kinds map[string]string, wants map[string
 		if want := wants[kinds[name]]; !slices.Equal(r.left(), want) || r.From != 1 || r.To != 2 || len(r.Sources) != 3 {
 			m.t.Errorf("%s: from %d to %d, %d sources; left behind %v, want %v", name, r.From, r.To, len(r.Sources), r.left(), want)
 		}
-	}
-}
-
-func TestARolloverIsWatchedByCLI(t *testing.T) {
-	t.Parallel()
-	m := onDev(t)
-	m.role("trading", "overlap_period", "1h")
-	v1 := m.key("acme", "trading")
-	m.accepts(v1, "source", "eu")
-	m.accepts(v1, "source", "us")
-	v2, _ := m.cliJSON("write", m.path+"/rotate/acme", "reason=quarterly")["api_key"].(string)
-	m.accepts(v2, "source", "eu")
-	m.cli("write", m.path+"/confirm/acme", "version=2", "instance=eu-1")
-	m.cli("write", m.path+"/confirm/acme", "version=1", "instance=us-1")
-
-	if out := m.cli("list", m.path+"/rollovers"); !strings.Contains(out, "acme") {
-		t.Errorf("vault list rollovers: %s", out)
-	}
-	r, err := convert[rolloverInfo](m.cliJSON("read", m.path+"/rollovers/acme"))
-	if err != nil || r.From != 1 || r.To != 2 || r.Health != "on_track" || !slices.Contains(r.left(), "us") || !slices.Contains(r.left(), "[us-1]") || r.TrafficMoved < 0.33 || r.TrafficMoved > 0.34 {
-		t.Errorf("vault read rollovers/acme: %+v, %v", r, err)
-	}
-	u, err := convert[useInfo](m.cliJSON("read", m.path+"/usage/acme"))
-	if err != nil || u.version(1).UseCount != 2 || u.version(2).Sources["eu"].Count != 1 {
-		t.Errorf("vault read usage/acme: %+v, %v", u, err)
-	}
-	if _, stderr, code := m.srv.CLI(t, m.token, "write", m.path+"/retire/acme", "version=1"); code == 0 || !strings.Contains(stderr, "not drained") {
-		t.Errorf("retire of a version in use: exit %d, %s", code, stderr)
-	}
-	// The first use of a version is an event too, and stands in the history.
-	eventually(t, 20*time.Second, func() error {
-		var first []int
-		for _, e := range m.history("acme") {
-			if e.Type == "version.first_used" {
-				first = append(first, e.Version)
-			}
-		}
-		if !slices.Equal(first, []int{1, 2}) {
-			return fmt.Errorf("versions first used: %v", first)
-		}
-		return nil
-	})
-	m.cli("write", m.path+"/retire/acme", "version=1", "force=true")
-	m.rejects("RETIRED", v1, "source", "us")
-	if r := m.rollover("acme"); r.Health != "failed" || !strings.Contains(strings.Join(r.Evidence, "; "), "version 1 was refused after its end") {
-		t.Errorf("after a refused use it is %s: %v", r.Health, r.Evidence)
 	}
 }

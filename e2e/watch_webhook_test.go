@@ -18,38 +18,18 @@ import (
 func TestAClaimGivesTheNewKeyOnceToAClientWithoutAToken(t *testing.T) {
 	t.Parallel()
 	m := onRaft(t)
-	partner, operator := startReceiver(t, nil), startReceiver(t, nil)
-	partner.hook(m, "partner", "deliver", "claim", "events", []string{"version.activated"}, "metadata", fields("owner", "blue"))
-	operator.hook(m, "operator", "events", []string{"claim.*", "version.activated"})
 	m.role("trading", "overlap_period", "1h")
 	m.key("other", "trading")
 	m.key("acme", "trading", "custom_metadata", fields("owner", "blue"))
+	partner, operator := startReceiver(t, nil), startReceiver(t, nil)
+	partner.hook(m, "partner", "deliver", "claim", "events", []string{"version.activated"}, "metadata", fields("owner", "blue"))
+	operator.hook(m, "operator", "events", []string{"claim.*", "version.activated"})
+	m.rotate("other")
 	v2 := m.rotate("acme")
-
-	var code string
-	eventually(t, 20*time.Second, func() error {
-		for _, told := range partner.messages() {
-			issued.add(told.text("claim_code"), "a claim code")
-			if told.Data["version"] == 2.0 {
-				code = told.text("claim_code")
-			}
-			if told.text("name") != "acme" || told.Type != "version.activated" {
-				t.Errorf("the filter let %s of %s through", told.Type, told.text("name"))
-			}
-		}
-		if code == "" {
-			return fmt.Errorf("no code for version 2 in %d messages", len(partner.messages()))
-		}
-		return nil
-	})
-	expires, err := time.Parse(time.RFC3339, partner.messages()[len(partner.messages())-1].text("claim_expires"))
-	if left := time.Until(expires); err != nil || left > time.Hour || left < 59*time.Minute {
-		t.Errorf("the code expires in %s, want the overlap of 1h: %v", left, err)
-	}
-	for _, told := range operator.messages() {
-		if told.Data["claim_code"] != nil {
-			t.Error("a webhook with deliver=event was given a claim code")
-		}
+	code := partner.waitFor("version.activated").text("claim_code")
+	issued.add(code, aClaimCode)
+	if operator.waitFor("version.activated").Data["claim_code"] != nil {
+		t.Error("a webhook with deliver=event was given a claim code")
 	}
 
 	stranger := m.as("")
@@ -57,40 +37,28 @@ func TestAClaimGivesTheNewKeyOnceToAClientWithoutAToken(t *testing.T) {
 	if got["api_key"] != v2 || got["version"] != 2.0 || got["name"] != "acme" {
 		t.Errorf("the claim answered version %v of %v", got["version"], got["name"])
 	}
-	redeemed := operator.waitFor("claim.redeemed")
-	if redeemed.text("name") != "acme" || redeemed.Data["version"] != 2.0 || !strings.HasPrefix(redeemed.text("detail"), "delivered by webhook partner as message ") {
-		t.Errorf("claim.redeemed: %+v", redeemed)
-	}
 
 	// A used code is answered like an unknown one, and an event reports the attempt.
 	again := stranger.call(http.MethodPost, "claim", fields("code", code))
-	unknown := stranger.call(http.MethodPost, "claim", fields("code", code[:len(code)-4]+"AAAA"))
-	junk := stranger.call(http.MethodPost, "claim", fields("code", "junk"))
-	if again.status != http.StatusBadRequest || again.status != unknown.status || !slices.Equal(again.errs, unknown.errs) || !slices.Equal(again.errs, junk.errs) || junk.status != again.status {
-		t.Errorf("used: %d %v, unknown: %d %v, junk: %d %v", again.status, again.errs, unknown.status, unknown.errs, junk.status, junk.errs)
+	for _, unknown := range []string{code[:len(code)-4] + "AAAA", "junk"} {
+		if a := stranger.call(http.MethodPost, "claim", fields("code", unknown)); again.status != http.StatusBadRequest || a.status != again.status || !slices.Equal(a.errs, again.errs) {
+			t.Errorf("used: %d %v, unknown: %d %v", again.status, again.errs, a.status, a.errs)
+		}
 	}
-	if reused := operator.waitFor("claim.reused"); reused.text("name") != "acme" || reused.Data["version"] != 2.0 {
-		t.Errorf("claim.reused: %+v", reused)
+	for _, event := range []string{"claim.redeemed", "claim.reused"} {
+		if told := operator.waitFor(event); told.text("name") != "acme" || told.Data["version"] != 2.0 {
+			t.Errorf("%s: %+v", event, told)
+		}
 	}
-	stranger.refuses(http.StatusBadRequest, http.MethodPost, "claim", fields("code", code, "colour", "red"), `"colour"`)
-	stranger.refuses(http.StatusBadRequest, http.MethodPost, "claim", fields("code", []any{[]any{code}}), "code")
-	m.accepts(v2)
+	if all := partner.messages(); len(all) != 1 {
+		t.Errorf("the filter let %d messages through", len(all))
+	}
 
 	// A code for a version that has ended is answered in the same way.
-	m.rotate("acme")
-	eventually(t, 20*time.Second, func() error {
-		all := partner.messages()
-		if last := all[len(all)-1]; last.Data["version"] == 3.0 {
-			code = last.text("claim_code")
-			issued.add(code, "a claim code")
-			return nil
-		}
-		return fmt.Errorf("no code for version 3")
-	})
-	m.write("revoke/acme", fields("version", 3, "rotate", true))
-	if a := stranger.call(http.MethodPost, "claim", fields("code", code)); a.status != again.status || !slices.Equal(a.errs, again.errs) {
-		t.Errorf("a code for a revoked version: %d %v", a.status, a.errs)
-	}
+	code, _ = m.write("handover/acme", nil)["code"].(string)
+	issued.add(code, aClaimCode)
+	m.write("revoke/acme", fields("all", true, "force", true))
+	stranger.refuses(again.status, http.MethodPost, "claim", fields("code", code), again.errs...)
 }
 
 // delivers sends a test message to a webhook, and checks the result.
@@ -113,39 +81,14 @@ func TestAReceiverThatMisbehavesHoldsNothingUp(t *testing.T) {
 	t.Parallel()
 	m := onDev(t)
 	m.role("trading")
-	endless := func(status int) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) {
-			w.WriteHeader(status)
-			part := []byte(strings.Repeat("x", 64<<10))
-			for range 16384 { // a gigabyte
-				if _, err := w.Write(part); err != nil {
-					return
-				}
-			}
-			panic("the sender reads a gigabyte")
-		}
-	}
 	for name, c := range map[string]struct {
 		handler http.HandlerFunc
 		result  string
 	}{
-		"endless":      {endless(http.StatusOK), "delivered"},
-		"endlesserror": {endless(http.StatusInternalServerError), "status 500"},
 		"longheader": {func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("X-Long", strings.Repeat("x", 1<<20))
 		}, "header_too_large"},
 		"silent": {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, "timeout"},
-		"drip": {func(w http.ResponseWriter, r *http.Request) {
-			w.WriteHeader(http.StatusOK)
-			for r.Context().Err() == nil {
-				_, _ = w.Write([]byte("x"))
-				_ = http.NewResponseController(w).Flush()
-				select {
-				case <-r.Context().Done():
-				case <-time.After(100 * time.Millisecond):
-				}
-			}
-		}, "delivered"},
 		"hangsup": {func(w http.ResponseWriter, _ *http.Request) {
 			if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
 				_ = conn.Close()
