@@ -33,27 +33,10 @@ func newApp(t testing.TB, srv *harness.Server, path, policy string) app {
 func addApp(t testing.TB, srv *harness.Server, path, name, policy string) app {
 	t.Helper()
 	role := "auth/" + path + "/role/" + name
-	a := app{srv: srv, mount: path}
-	for _, step := range []struct {
-		do   func() (*api.Secret, error)
-		into *string
-		name string
-	}{
-		{func() (*api.Secret, error) {
-			return srv.Client.Logical().Write(role, map[string]any{"token_policies": policy, "token_ttl": "1h"})
-		}, nil, ""},
-		{func() (*api.Secret, error) { return srv.Client.Logical().Read(role + "/role-id") }, &a.roleID, "role_id"},
-		{func() (*api.Secret, error) { return srv.Client.Logical().Write(role+"/secret-id", nil) }, &a.secretID, "secret_id"},
-	} {
-		secret, err := step.do()
-		if err != nil {
-			t.Fatalf("set up approle: %v", err)
-		}
-		if step.into != nil {
-			*step.into, _ = secret.Data[step.name].(string)
-		}
-	}
-	return a
+	root := &mount{t: t, srv: srv}
+	root.admin(role, "token_policies", policy, "token_ttl", "1h", "role_id", path+"-"+name)
+	secretID, _ := root.admin(role + "/secret-id")["secret_id"].(string)
+	return app{srv: srv, mount: path, roleID: path + "-" + name, secretID: secretID}
 }
 
 func (a app) login(t testing.TB) string {
@@ -78,9 +61,7 @@ func enableOnce(t testing.TB, srv *harness.Server, method string) {
 	approle.Lock()
 	defer approle.Unlock()
 	mounts, err := srv.Client.Sys().ListAuth()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if mounts[method+"/"] != nil {
 		return
 	}

@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -71,10 +70,7 @@ func clientPackages(t *testing.T) string {
 func TestClientsOfAllLanguagesThroughRotations(t *testing.T) {
 	t.Parallel()
 	dir := clientPackages(t)
-	rotations := 20
-	if n, err := strconv.Atoi(os.Getenv("CLIENT_ROTATIONS")); err == nil {
-		rotations = n
-	}
+	rotations := harness.EnvNumber(t, "CLIENT_ROTATIONS", 1, 20)
 
 	s := agentOn(onDev(t))
 	s.role("clients", "overlap_period", "30s", "refresh_interval", "1s", "max_accepted_versions", 16, "max_versions", 20)
@@ -121,25 +117,16 @@ func TestADeadSecretIDLocksNobodyOut(t *testing.T) {
 	s.key("acme", "clients")
 	dead := s.app.secretID
 	role := "auth/" + s.app.mount + "/role/app/secret-id"
-	if _, err := s.srv.Client.Logical().Write(role+"/destroy", map[string]any{"secret_id": dead}); err != nil {
-		t.Fatal(err)
-	}
+	s.admin(role+"/destroy", "secret_id", dead)
 	for name, command := range map[string]string{"login.py": "python3", "login.mjs": "node"} {
 		t.Run(command, func(t *testing.T) {
-			file := filepath.Join(t.TempDir(), "secret-id")
-			store := func(secretID string) {
-				if err := os.WriteFile(file, []byte(secretID), 0o600); err != nil {
-					t.Fatal(err)
-				}
-			}
-			store(dead)
+			secrets := t.TempDir()
+			file := writeFile(t, secrets, "secret-id", dead)
 			client := exec.CommandContext(t.Context(), command, filepath.Join(dir, name), s.path, s.app.mount, s.app.roleID, file)
 			client.Env = append(os.Environ(), "VAULT_ADDR="+s.srv.Addr, "PYTHONPATH="+filepath.Join(dir, "python"))
 			in, inErr := client.StdinPipe()
 			out, outErr := client.StdoutPipe()
-			if err := errors.Join(inErr, outErr, client.Start()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errors.Join(inErr, outErr, client.Start()))
 			lines := bufio.NewScanner(out)
 			ask := func() string {
 				_, _ = fmt.Fprintln(in)
@@ -153,12 +140,7 @@ func TestADeadSecretIDLocksNobodyOut(t *testing.T) {
 				}
 				time.Sleep(time.Second) // the client looks no more often
 			}
-			fresh, err := s.srv.Client.Logical().Write(role, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			id, _ := fresh.Data["secret_id"].(string)
-			store(id)
+			writeFile(t, secrets, "secret-id", fmt.Sprint(s.admin(role)["secret_id"]))
 			if said := ask(); said != "version 1" {
 				t.Errorf("with a good secret id, the client says %q", said)
 			}
@@ -181,9 +163,7 @@ func runClient(t *testing.T, dir string, env []string, command string, args ...s
 	if err == nil {
 		err = cmd.Start()
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return func() outcome {
 		t.Helper()
 		_ = stdin.Close()

@@ -26,9 +26,7 @@ func TestConcurrentCreationsMakeOneKey(t *testing.T) {
 	}
 	close(start)
 	all.Wait()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(errs...))
 
 	var made []string
 	for _, a := range answers {

@@ -75,14 +75,10 @@ type load struct {
 func consume(t testing.TB, server *apiServer, workers int, config consumer.Config) *load {
 	t.Helper()
 	source, err := consumer.New(config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	base := &http.Transport{MaxIdleConnsPerHost: workers}
 	transport, err := consumer.NewTransport(source, consumer.TransportConfig{Hosts: []string{server.URL}, Base: base})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l := &load{t: t, source: source, client: &http.Client{Transport: transport, Timeout: time.Minute}, url: server.URL}
 	t.Cleanup(base.CloseIdleConnections)
 	runUntilEnd(t, source.Run)
@@ -130,12 +126,7 @@ func (l *load) passes(requests int64) {
 // changesOverTo waits until requests are sent with a version.
 func (l *load) changesOverTo(version int) {
 	l.t.Helper()
-	eventually(l.t, 30*time.Second, func() error {
-		if now := l.source.Current().Version(); now != version {
-			return fmt.Errorf("version %d is in use, not %d", now, version)
-		}
-		return nil
-	})
+	becomes(l.t, 30*time.Second, "the version in use", version, func() int { return l.source.Current().Version() })
 }
 
 // end stops the workers and waits for them.

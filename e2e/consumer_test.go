@@ -26,9 +26,7 @@ import (
 func (m *mount) sdkClient(auth vaultclient.Auth) *vaultclient.Client {
 	m.t.Helper()
 	c, err := vaultclient.New(vaultclient.Config{Address: m.srv.Addr, Mount: m.path, Auth: auth})
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	runUntilEnd(m.t, c.Run)
 	return c
 }
@@ -113,13 +111,9 @@ func TestConsumerOnClaimsThroughRotationsWithoutOverlap(t *testing.T) {
 	m := onDev(t)
 	m.role("hard", "overlap_period", 0)
 	first, err := consumer.NewKey(m.key("acme", "hard"), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	client, err := vaultclient.New(vaultclient.Config{Address: m.srv.Addr, Mount: m.path, Auth: vaultclient.Anonymous{}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	claims := consumer.NewClaims(client)
 	var handler atomic.Pointer[http.Handler]
 	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*handler.Load()).ServeHTTP(w, r) }))
@@ -127,9 +121,7 @@ func TestConsumerOnClaimsThroughRotationsWithoutOverlap(t *testing.T) {
 	secret, _ := m.write("webhooks/acme", fields("url", hook.URL, "allow_private", true, "deliver", "claim", "keys", "acme", "events", "version.activated"))["secret"].(string)
 	issued.add(secret, "the secret of a webhook")
 	receiver, err := claims.Handler(nil, secret)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	handler.Store(&receiver)
 
 	server := startAPI(t, byVerify(m))
@@ -160,52 +152,34 @@ func TestConsumerWithARevokedKeyDoesNotFloodVault(t *testing.T) {
 	var looks atomic.Int64
 	server := startAPI(t, byVerify(s.mount))
 	source, err := consumer.New(consumer.Config{Origin: counting{consumer.Vault(client, "acme"), &looks}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	transport, err := consumer.NewTransport(source, consumer.TransportConfig{Hosts: []string{server.URL}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := source.Key(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	s.write("revoke/acme", fields("version", 1, "force", true))
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	var refused atomic.Int64
+	ask := func(want int) {
+		if got, err := fetch(&http.Client{Transport: transport}, http.MethodGet, server.URL, "", nil); err != nil || got.status != want {
+			t.Errorf("status %d, %v; want %d", got.status, err, want)
+		}
+	}
+	const period = 10 * time.Second
+	began := time.Now()
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			for ctx.Err() == nil {
-				req, _ := http.NewRequestWithContext(ctx, http.MethodGet, server.URL, nil)
-				resp, err := transport.RoundTrip(req)
-				if err != nil {
-					continue // the time is over
-				}
-				_ = resp.Body.Close()
-				if resp.StatusCode != http.StatusUnauthorized {
-					t.Errorf("status %d", resp.StatusCode)
-				}
-				refused.Add(1)
+			for time.Since(began) < period {
+				ask(http.StatusUnauthorized)
 			}
 		})
 	}
 	wg.Wait()
-	t.Logf("%d requests refused, %d looks in 10 s", refused.Load(), looks.Load())
-	if refused.Load() == 0 || looks.Load() > 25 {
-		t.Errorf("%d requests refused, %d looks in 10 s", refused.Load(), looks.Load())
+	if took := time.Since(began); looks.Load() > int64(25*took/period) {
+		t.Errorf("%d looks in %s", looks.Load(), took)
 	}
 	s.rotate("acme")
-	req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL, nil)
-	resp, err := transport.RoundTrip(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		t.Errorf("after the rotation: status %d", resp.StatusCode)
-	}
+	ask(http.StatusOK)
 }
 
 type counting struct {
@@ -231,13 +205,9 @@ func TestSDKRenewsATokenOfVault(t *testing.T) {
 	}
 	renewed := m.sdkClient(vaultclient.Token(short("4s", "")))
 	notRun, err := vaultclient.New(vaultclient.Config{Address: m.srv.Addr, Mount: m.path, Auth: vaultclient.Token(short("", "4s"))})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, c := range []*vaultclient.Client{renewed, notRun} {
-		if err := c.Read(t.Context(), "static-creds/acme", nil, nil); err != nil {
-			t.Fatal(err)
-		}
+		must(t, c.Read(t.Context(), "static-creds/acme", nil, nil))
 	}
 	began := time.Now()
 	reaches(t, began.Add(12*time.Second))

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
 	"strings"
@@ -22,9 +21,7 @@ func (m *mount) startVerifier(name string, change func(*verifier.Config)) *verif
 	config := verifier.Config{Vault: m.sdkClient(app.appRole()), Name: name, Source: name}
 	change(&config)
 	v, err := verifier.New(config)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	runUntilEnd(m.t, v.Run)
 	m.t.Cleanup(func() { // before Run ends
 		closing, done := context.WithTimeout(context.Background(), 10*time.Second)
@@ -58,7 +55,7 @@ func TestEdgeHundredThousandRequestsThroughTwoHundredRotations(t *testing.T) {
 	s.role("hard", "overlap_period", 0, "max_accepted_versions", 16, "max_versions", 20)
 	s.key("acme", "hard")
 	v := s.startVerifier("gate", func(c *verifier.Config) {
-		c.Logger = slog.New(slog.NewTextHandler(testLog{t}, nil))
+		c.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
 		c.PollInterval = 20 * time.Millisecond
 	})
 	server := startAPI(t, byVerifier(v))
@@ -85,12 +82,4 @@ func TestEdgeHundredThousandRequestsThroughTwoHundredRotations(t *testing.T) {
 	if server.refusals.Load() < rotations/2 {
 		t.Errorf("only %d requests were refused at first: this proves little", server.refusals.Load())
 	}
-}
-
-// testLog writes log lines to the output of the test.
-type testLog struct{ t testing.TB }
-
-func (l testLog) Write(p []byte) (int, error) {
-	l.t.Logf("%s", bytes.TrimSpace(p))
-	return len(p), nil
 }

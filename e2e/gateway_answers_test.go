@@ -111,10 +111,7 @@ const appOrigin = "https://app.example.com"
 func (p *proxied) sharesWithPages() {
 	apiKey := p.m.key("page", "partner", "scopes", "orders:read")
 	preflight := http.Header{"Origin": {appOrigin}, "Access-Control-Request-Method": {"GET"}, "Access-Control-Request-Headers": {"x-api-key"}}
-	got, err := p.try(http.MethodOptions, "/v1/orders", "", preflight)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	got := p.send(http.MethodOptions, "/v1/orders", "", preflight)
 	p.expect("a preflight request", got, http.StatusOK)
 	if got.fields.Get("Access-Control-Allow-Origin") != appOrigin || got.fields.Get("Access-Control-Allow-Headers") != "X-API-Key" {
 		p.t.Errorf("a preflight request is answered %v", got.fields)
@@ -122,17 +119,13 @@ func (p *proxied) sharesWithPages() {
 	// An API that takes underscores for hyphens would read this as DELETE. So either
 	// the gateway must ask for a key, or the API must not see the field.
 	preflight["X_HTTP_Method_Override"] = []string{"DELETE"}
-	if got, err = p.try(http.MethodOptions, "/v1/orders", "", preflight); err != nil {
-		p.t.Fatal(err)
-	}
+	got = p.send(http.MethodOptions, "/v1/orders", "", preflight)
 	if got.status != http.StatusUnauthorized && (got.seen == nil || len(got.seen.Fields["X_http_method_override"]) > 0) {
 		p.t.Errorf("a preflight request that overrides its method: %d, and the API saw %v", got.status, got.seen)
 	}
 	delete(preflight, "X_HTTP_Method_Override")
 	preflight.Set("Origin", "https://evil.example.com")
-	if got, err = p.try(http.MethodOptions, "/v1/orders", "", preflight); err != nil {
-		p.t.Fatal(err)
-	}
+	got = p.send(http.MethodOptions, "/v1/orders", "", preflight)
 	p.expect("a preflight request of another page", got, http.StatusUnauthorized)
 
 	for what, c := range map[string]struct {
@@ -203,10 +196,7 @@ func (e *edge) another() string {
 	e.t.Helper()
 	http, admin := harness.FreeAddr(e.t), harness.FreeAddr(e.t)
 	config := strings.NewReplacer(e.http, http, e.grpc, harness.FreeAddr(e.t), e.admin, admin, "verifier {", "verifier {\n  name = \"second\"").Replace(e.fit(docsFile(e.t, "gateway.hcl")))
-	harness.StartProgram(e.t, harness.ProgramOptions{
-		Bin: harness.Apikeys(e.t), Args: []string{"gateway", "-config=" + e.file("second.hcl", config)}, Dir: e.dir,
-		Ready: func() error { return answers("http://"+admin+"/-/ready", 200) },
-	})
+	e.launch(e.file("second.hcl", config), admin+"/-/ready")
 	return http
 }
 

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"fmt"
 	"net/http"
 	"syscall"
 	"time"
@@ -18,10 +17,7 @@ func (p *proxied) speaksHTTP2(addr string) {
 	defer modern.CloseIdleConnections()
 	there := proxied{edge: p.edge, url: "http://" + addr, client: &http.Client{Timeout: 30 * time.Second, Transport: modern}}
 	for range 3 {
-		got, err := there.try(http.MethodPost, "/v1/orders", "the body", withKey(apiKey))
-		if err != nil {
-			p.t.Fatal(err)
-		}
+		got := there.send(http.MethodPost, "/v1/orders", "the body", withKey(apiKey))
 		p.expect("HTTP/2", got, http.StatusOK)
 		if got.seen != nil && got.seen.Body != "the body" {
 			p.t.Errorf("HTTP/2: the upstream saw the body %q", got.seen.Body)
@@ -42,12 +38,7 @@ func (p *proxied) countsEachUse() {
 		}
 		p.expect("a request that is counted", p.get("/v1/orders", withKey(apiKey)), http.StatusOK)
 	}
-	eventually(p.t, time.Minute, func() error {
-		if got := p.m.info("counted").Versions[0].UseCount; got != requests {
-			return fmt.Errorf("%d uses are counted, want %d", got, requests)
-		}
-		return nil
-	})
+	becomes(p.t, time.Minute, "the count of uses", requests, func() int { return p.m.info("counted").Versions[0].UseCount })
 }
 
 // endsOnTime checks that no request with an old version passes after its overlap.
@@ -93,18 +84,8 @@ func (p *proxied) dependsOnAll() {
 	} {
 		p.expect("a request", p.get("/v1/orders", withKey(apiKey)), http.StatusOK)
 		p.expect("a request", p.get("/v1/orders", http.Header{"Authorization": {"Bearer " + apiKey}}), http.StatusOK)
-		r, err := http.NewRequestWithContext(p.t.Context(), c.method, p.url+c.path, http.NoBody)
-		if err != nil {
-			p.t.Fatal(err)
-		}
-		r.Header = c.fields
-		answer, err := c.client.Do(r)
-		if err != nil {
-			p.t.Fatalf("%s: %v", what, err)
-		}
-		_ = answer.Body.Close()
-		if answer.StatusCode != c.status {
-			p.t.Errorf("%s: %d, want %d", what, answer.StatusCode, c.status)
+		if got, err := fetch(c.client, c.method, p.url+c.path, "", c.fields); err != nil || got.status != c.status {
+			p.t.Errorf("%s: %d, %v; want %d", what, got.status, err, c.status)
 		}
 	}
 }

@@ -19,9 +19,7 @@ func TestGatewaySpeaksExtAuthz(t *testing.T) {
 	t.Parallel()
 	e := gatewayEdge(t)
 	conn, err := grpc.NewClient(e.grpc, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	apiKey := e.m.key("acme", "partner", "scopes", "orders:read", "bound_cidrs", "203.0.113.0/24")
 	ask := func(from string) *authv3.CheckResponse {
@@ -34,9 +32,7 @@ func TestGatewaySpeaksExtAuthz(t *testing.T) {
 				Headers: map[string]string{"x-api-key": apiKey, "x-forwarded-for": "203.0.113.9"},
 			}},
 		}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return answer
 	}
 

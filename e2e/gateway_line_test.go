@@ -28,9 +28,7 @@ type line struct {
 func newLine(t testing.TB, to string) *line {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l := &line{addr: listener.Addr().String(), to: to, open: map[net.Conn]bool{}}
 	go func() {
 		for {

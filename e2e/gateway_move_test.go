@@ -5,9 +5,7 @@ package e2e
 import (
 	"net/http"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 )
 
 // TestAGatewayFollowsAMovedMount follows "Move the mount" of the installation page: named
@@ -25,17 +23,14 @@ func TestAGatewayFollowsAMovedMount(t *testing.T) {
 	moved.path += "-moved"
 	srv := e.m.srv
 	srv.Policy(t, "gateway-"+e.m.path, strings.ReplaceAll(policy(t, "verifier"), `"apikeys/`, `"`+moved.path+`/`))
-	if err := srv.Client.Sys().Remount(e.m.path, moved.path); err != nil {
-		t.Fatal(err)
-	}
+	must(t, srv.Client.Sys().Remount(e.m.path, moved.path))
 	moved.accepts(named)
 	moved.rejects("REVOKED", leased)
 	e.asks(http.StatusOK, named) // for max_stale
 
 	e.m = &moved
 	e.file("gateway.hcl", e.fit(docsFile(t, "gateway.hcl")))
-	e.gateway.Signal(t, syscall.SIGTERM)
-	e.gateway.Wait(t, 30*time.Second)
+	e.stop()
 	e.start()
 	e.asks(http.StatusOK, named)
 	e.asks(http.StatusUnauthorized, leased)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -28,19 +27,11 @@ func (p *proxied) withoutVault() {
 		p.t.Errorf("unavailable without Retry-After: %v", got.fields)
 	}
 	p.vault.setCut(false)
-	eventually(p.t, 40*time.Second, func() error {
-		if got := p.get("/v1/orders", withKey(unknown)); got.status != http.StatusOK {
-			return fmt.Errorf("Vault is back, and the key is answered %d", got.status)
-		}
-		return nil
-	})
+	becomes(p.t, 40*time.Second, "the status when Vault is back", http.StatusOK, func() int { return p.get("/v1/orders", withKey(unknown)).status })
 
 	p.hangs(known)
 	// Without the gateway nobody passes.
-	p.gateway.Signal(p.t, syscall.SIGTERM)
-	if code := p.gateway.Wait(p.t, 30*time.Second); code != 0 {
-		p.t.Errorf("the gateway ended with %d", code)
-	}
+	p.stop()
 	time.Sleep(p.keeps)
 	got = p.get("/v1/orders", withKey(known))
 	if got.seen != nil || got.status != http.StatusServiceUnavailable && got.status != http.StatusBadGateway {
@@ -58,12 +49,7 @@ func (p *proxied) hangs(apiKey string) {
 	if got.seen != nil || got.status < http.StatusBadGateway || got.status > http.StatusGatewayTimeout {
 		p.t.Errorf("with a gateway that does not answer: %d, seen by the upstream: %v", got.status, got.seen != nil)
 	}
-	eventually(p.t, 20*time.Second, func() error {
-		if got := p.get("/v1/orders", withKey(apiKey)); got.status != http.StatusOK {
-			return fmt.Errorf("the gateway goes on, and the key is answered %d", got.status)
-		}
-		return nil
-	})
+	becomes(p.t, 20*time.Second, "the status when the gateway goes on", http.StatusOK, func() int { return p.get("/v1/orders", withKey(apiKey)).status })
 }
 
 // TestGatewayOnAVaultThatIsSlowAndAwayForLong slows Vault down, takes it away for
@@ -172,8 +158,6 @@ func otherSecret(t testing.TB, apiKey string) string {
 		t.Fatal("the key cannot be parsed")
 	}
 	other, err := token.New(rand.Reader, token.Format{Prefix: parsed.Prefix}, parsed.KeyID)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return other
 }

@@ -100,9 +100,9 @@ func behindEdge(t testing.TB, name string, e *edge, change func(file string) str
 	p.url = "http://" + listen
 	fit := func(file string) string {
 		content := docsFile(t, file)
-		for _, must := range []string{docsGateway, docsProxy, docsUpstream} {
-			if !strings.Contains(content, must) {
-				t.Fatalf("%s does not name %s", file, must)
+		for _, addr := range []string{docsGateway, docsProxy, docsUpstream} {
+			if !strings.Contains(content, addr) {
+				t.Fatalf("%s does not name %s", file, addr)
 			}
 		}
 		return p.fit(change(content), docsProxy, listen, docsUpstream, p.api.addr())
@@ -184,40 +184,52 @@ func clientFrom(t testing.TB, addr string) *http.Client {
 type result struct {
 	status int
 	fields http.Header
+	body   string
 	seen   *seen
 }
 
 func (p *proxied) try(method, path, body string, fields http.Header) (result, error) {
-	r, err := http.NewRequest(method, p.url+path, strings.NewReader(body))
+	return fetch(p.client, method, p.url+path, body, fields)
+}
+
+// fetch sends a request, and reads the whole answer.
+func fetch(client *http.Client, method, url, body string, fields http.Header) (result, error) {
+	r, err := http.NewRequest(method, url, strings.NewReader(body))
 	if err != nil {
 		return result{}, err
 	}
 	for name, values := range fields {
 		r.Header[name] = values // as it is written, not in canonical form
 	}
-	answer, err := p.client.Do(r)
+	answer, err := client.Do(r)
 	if err != nil {
 		return result{}, err
 	}
 	defer func() { _ = answer.Body.Close() }()
-	got := result{status: answer.StatusCode, fields: answer.Header}
 	text, err := io.ReadAll(answer.Body)
 	if err != nil {
 		return result{}, err
 	}
+	got := result{status: answer.StatusCode, fields: answer.Header, body: string(text)}
 	if s := (&seen{}); json.Unmarshal(text, s) == nil && s.Method != "" {
 		got.seen = s
 	}
 	return got, nil
 }
 
-func (p *proxied) get(path string, fields http.Header) result {
+// send is try for a request that must be answered.
+func (p *proxied) send(method, path, body string, fields http.Header) result {
 	p.t.Helper()
-	got, err := p.try(http.MethodGet, path, "", fields)
+	got, err := p.try(method, path, body, fields)
 	if err != nil {
-		p.t.Fatalf("GET %s: %v", path, err)
+		p.t.Fatalf("%s %s: %v", method, path, err)
 	}
 	return got
+}
+
+func (p *proxied) get(path string, fields http.Header) result {
+	p.t.Helper()
+	return p.send(http.MethodGet, path, "", fields)
 }
 
 func withKey(apiKey string, pairs ...string) http.Header {

@@ -5,13 +5,10 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
 )
 
 // jsonRefusals replaces the plain refusals in nginx.conf by those in JSON, which stand
@@ -29,44 +26,20 @@ func jsonRefusals(t testing.TB, conf string) string {
 // with a challenge and a body, and none costs a connection to the gateway.
 func TestNginxRefusesAsTheGatewayDoes(t *testing.T) {
 	t.Parallel()
-	bin := harness.Tool(t, "nginx", "on Debian: apt-get install nginx")
 	e := gatewayEdge(t)
 	narrow := e.m.key("narrow", "partner", "scopes", "orders:write")
-	api, client := newUpstream(t), clientFrom(t, clientAddr)
-	e.file("nginx-cache.lua", docsFile(t, "nginx-cache.lua"))
-	for form, c := range map[string]struct {
-		change      func(testing.TB, string) string
-		media, main string
-	}{
-		"text":   {func(_ testing.TB, conf string) string { return conf }, "text/plain", nginxMain},
-		"json":   {jsonRefusals, "application/problem+json", nginxMain},
-		"cached": {keepingAnswers, "text/plain", luaModules(t) + nginxMain},
+	for form, c := range map[string]struct{ proxy, media string }{
+		"text":   {"nginx", "text/plain"},
+		"json":   {"nginx", "application/problem+json"},
+		"cached": {"nginx" + thatKeepsAnswers, "text/plain"},
 	} {
-		way, listen := newLine(t, e.http), harness.FreeAddr(t)
-		conf := strings.ReplaceAll(docsFile(t, "nginx.conf"), docsGateway, way.addr)
-		e.file("api.conf", c.change(t, e.fit(conf, docsProxy, listen, docsUpstream, api.addr())))
-		harness.StartProgram(t, harness.ProgramOptions{
-			Bin: bin, Args: []string{"-p", e.dir, "-e", "stderr", "-c", e.file("nginx-main.conf", c.main)}, Dir: e.dir,
-			Ready: func() error { return answers("http://"+listen+"/health", http.StatusOK) },
+		way := newLine(t, e.http)
+		p := behindEdge(t, c.proxy, e, func(conf string) string {
+			if form == "json" {
+				conf = jsonRefusals(t, conf)
+			}
+			return strings.ReplaceAll(conf, docsGateway, way.addr)
 		})
-		ask := func(fields http.Header) (got result, body string) {
-			t.Helper()
-			r, err := http.NewRequest(http.MethodGet, "http://"+listen+"/v1/orders", http.NoBody)
-			if err != nil {
-				t.Fatal(err)
-			}
-			r.Header = fields
-			answer, err := client.Do(r)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _ = answer.Body.Close() }()
-			text, err := io.ReadAll(answer.Body)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return result{status: answer.StatusCode, fields: answer.Header}, string(text)
-		}
 		for what, refused := range map[string]struct {
 			fields    http.Header
 			status    int
@@ -77,7 +50,7 @@ func TestNginxRefusesAsTheGatewayDoes(t *testing.T) {
 			"a wrong key":  {withKey("wrong"), 401, "unauthorized\n", `Bearer realm="api", error="invalid_token", error_description="The API key is not accepted"`},
 			"a narrow key": {withKey(narrow), 403, "forbidden\n", `Bearer realm="api", error="insufficient_scope", error_description="The API key does not have the scopes that the request needs", scope="orders:read"`},
 		} {
-			answer, body := ask(refused.fields)
+			answer := p.get("/v1/orders", refused.fields)
 			if answer.status != refused.status || answer.fields.Get("Content-Type") != c.media {
 				t.Errorf("%s, %s: %d, %s", form, what, answer.status, answer.fields.Get("Content-Type"))
 			}
@@ -85,8 +58,8 @@ func TestNginxRefusesAsTheGatewayDoes(t *testing.T) {
 				t.Errorf("%s, %s: WWW-Authenticate is %q, want %s", form, what, got, refused.challenge)
 			}
 			var problem struct{ Status int }
-			if form == "json" && (json.Unmarshal([]byte(body), &problem) != nil || problem.Status != refused.status) || form != "json" && body != refused.word {
-				t.Errorf("%s, %s: the body is %s", form, what, body)
+			if form == "json" && (json.Unmarshal([]byte(answer.body), &problem) != nil || problem.Status != refused.status) || form != "json" && answer.body != refused.word {
+				t.Errorf("%s, %s: the body is %s", form, what, answer.body)
 			}
 		}
 		way.mu.Lock()
@@ -94,7 +67,7 @@ func TestNginxRefusesAsTheGatewayDoes(t *testing.T) {
 		way.mu.Unlock()
 		const flood = 300
 		for i := range flood {
-			if answer, _ := ask(withKey(fmt.Sprintf("wrong-%d", i))); answer.status != http.StatusUnauthorized {
+			if answer := p.get("/v1/orders", withKey(fmt.Sprintf("wrong-%d", i))); answer.status != http.StatusUnauthorized {
 				t.Fatalf("%s: a wrong key is answered %d", form, answer.status)
 			}
 		}

@@ -45,10 +45,7 @@ func (p *proxied) passes() {
 			p.t.Errorf("%s: the client of an active version was told %v", what, got.fields)
 		}
 	}
-	got, err := p.try(http.MethodPost, "/v1/orders", "the body", withKey(apiKey))
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	got := p.send(http.MethodPost, "/v1/orders", "the body", withKey(apiKey))
 	p.expect("POST", got, http.StatusOK)
 	if got.seen != nil && (got.seen.Method != http.MethodPost || got.seen.Body != "the body") {
 		p.t.Errorf("the upstream saw %s with %q", got.seen.Method, got.seen.Body)
@@ -97,10 +94,7 @@ func (p *proxied) refuses() {
 	if got, err := p.try(http.MethodGet, "/v1/orders", "", withKey(strings.Repeat("k", 10_000))); err == nil && (got.status < 400 || got.status >= 500 || got.seen != nil) {
 		p.t.Errorf("10,000 characters: %d", got.status)
 	}
-	got, err := p.try(http.MethodPost, "/v1/orders", "x", withKey(apiKey))
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	got := p.send(http.MethodPost, "/v1/orders", "x", withKey(apiKey))
 	p.expect("wrong scope", got, http.StatusForbidden)
 	if challenge := got.fields.Get("Www-Authenticate"); !strings.Contains(challenge, `error="insufficient_scope"`) || !strings.HasSuffix(challenge, `, scope="orders:write"`) {
 		p.t.Errorf("wrong scope: the challenge is %q", challenge)

@@ -22,7 +22,7 @@ import (
 // gatewayWithFile starts a gateway with a cache file, on an engine without a Vault.
 func gatewayWithFile(t testing.TB, m *mount, vault *line, name string, maxStale time.Duration) *edge {
 	t.Helper()
-	e := &edge{t: t, m: m, dir: harness.NewDir(t), vault: vault, http: harness.FreeAddr(t), admin: harness.FreeAddr(t)}
+	e := newEdge(t, m, vault)
 	e.config = e.file("gateway.hcl", fmt.Sprintf(`
 vault {
   address = "http://%s"
@@ -45,11 +45,6 @@ func (e *edge) kill() {
 	e.t.Helper()
 	e.gateway.Signal(e.t, syscall.SIGKILL)
 	e.gateway.Wait(e.t, 10*time.Second)
-}
-
-// behind returns how many changes a verifier has not confirmed.
-func (m *mount) behind(verifier string) string {
-	return fmt.Sprint(m.read("verifiers/" + verifier)["behind"])
 }
 
 func embedded(t testing.TB) (*mount, *line) {
@@ -83,14 +78,10 @@ func TestGatewaysRestartWithoutVault(t *testing.T) {
 	}
 	time.Sleep(2 * time.Second) // what was looked up is written with the next answer of the feed
 	m.write("revoke/revoked", fields("version", 1, "force", true))
-	eventually(t, 10*time.Second, func() error {
-		for i := range gateways {
-			if n := m.behind(fmt.Sprint("gw-", i)); n != "0" {
-				return fmt.Errorf("gw-%d is %s changes behind", i, n)
-			}
-		}
-		return nil
-	})
+	for i := range gateways {
+		name := fmt.Sprint("verifiers/gw-", i)
+		becomes(t, 10*time.Second, "behind of "+name, "0", func() string { return fmt.Sprint(m.read(name)["behind"]) })
+	}
 	lost := time.Now()
 	if whole {
 		m.srv.Seal(t)
@@ -177,25 +168,20 @@ func TestAnIncidentWaitsForAGatewayThatHasStopped(t *testing.T) {
 	e.asks(http.StatusOK, leaked)
 	e.asks(http.StatusOK, good)
 	time.Sleep(2 * time.Second)
-	e.gateway.Signal(t, syscall.SIGTERM)
-	if code := e.gateway.Wait(t, 20*time.Second); code != 0 {
-		t.Errorf("the gateway ended with %d", code)
-	}
+	e.stop()
 	m.write("incidents/leak", fields("keys", "leaked", "mode", "replace", "reason", "a leak"))
-	state, evidence := m.edgeItem("leak")
+	evidence := m.item("leak", "edge")
 	until := regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`).FindString(evidence)
 	end, err := time.Parse(time.RFC3339, until)
-	if state == "passed" || err != nil || !strings.Contains(evidence, "gw") {
-		t.Fatalf("the incident does not wait for the gateway: %s, %s", state, evidence)
+	if strings.HasPrefix(evidence, "passed") || err != nil || !strings.Contains(evidence, "gw") {
+		t.Fatalf("the incident does not wait for the gateway: %s", evidence)
 	}
 	vault.setCut(true)
 	e.start()
 	e.asks(http.StatusOK, good)
 	for asked := time.Now(); ; asked = time.Now() {
 		status, err := e.askDirectly(leaked)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if status == http.StatusServiceUnavailable {
 			break
 		}
@@ -207,26 +193,8 @@ func TestAnIncidentWaitsForAGatewayThatHasStopped(t *testing.T) {
 	vault.setCut(false)
 	e.becomes(http.StatusUnauthorized, leaked)
 	e.asks(http.StatusOK, good)
-	eventually(t, 10*time.Second, func() error {
-		if state, evidence := m.edgeItem("leak"); state != "passed" {
-			return fmt.Errorf("%s: %s", state, evidence)
-		}
-		return nil
-	})
+	m.passed(10*time.Second, "leak", "edge")
 	if a := m.call("LIST", "verifiers", nil); fmt.Sprint(a.data["keys"]) != "[gw]" {
 		t.Errorf("the verifiers are %v", a.data["keys"])
 	}
-}
-
-// edgeItem returns the state and the evidence of the item edge of an incident.
-func (m *mount) edgeItem(incident string) (state, evidence string) {
-	m.t.Helper()
-	items, _ := m.read("incidents/" + incident)["checklist"].([]any)
-	for _, item := range items {
-		if item, _ := item.(map[string]any); item["item"] == "edge" {
-			return fmt.Sprint(item["state"]), fmt.Sprint(item["evidence"])
-		}
-	}
-	m.t.Fatalf("incident %s has no item edge", incident)
-	return "", ""
 }

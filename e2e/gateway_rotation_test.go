@@ -20,12 +20,9 @@ func (p *proxied) announces() {
 	if got.fields.Get("Deprecation") != "" {
 		p.t.Errorf("the new version was announced: %v", got.fields)
 	}
-	eventually(p.t, 10*time.Second, func() error {
+	becomes(p.t, 10*time.Second, "whether the old version is announced", true, func() bool {
 		got = p.get("/v1/orders", withKey(first))
-		if got.fields.Get("Deprecation") == "" {
-			return fmt.Errorf("the old version is answered %d without Deprecation", got.status)
-		}
-		return nil
+		return got.fields.Get("Deprecation") != ""
 	})
 	p.expect("the old version", got, http.StatusOK)
 	var unix int64

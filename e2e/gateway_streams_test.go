@@ -58,9 +58,7 @@ func (p *proxied) openSocket(apiKey string) (status int, conn io.ReadWriteCloser
 	p.t.Helper()
 	const key = "dGhlIHNhbXBsZSBub25jZQ=="
 	r, err := http.NewRequestWithContext(p.t.Context(), http.MethodGet, p.url+socketPath, http.NoBody)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	must(p.t, err)
 	r.Header = withKey(apiKey, "Connection", "keep-alive, Upgrade", "Upgrade", "websocket", "Sec-Websocket-Version", "13", "Sec-Websocket-Key", key)
 	// http.Client with a timeout would return a body that cannot be written to.
 	answer, err := p.client.Transport.RoundTrip(r)
@@ -97,10 +95,7 @@ func (p *proxied) streamsAndUploads() {
 	p.t.Helper()
 	apiKey := p.m.key("streams", "partner", "scopes", "orders:read,orders:write")
 	upload := strings.Repeat("0123456789abcdef", uploadSize/16)
-	got, err := p.try(http.MethodPost, "/v1/orders", upload, withKey(apiKey))
-	if err != nil {
-		p.t.Fatalf("an upload: %v", err)
-	}
+	got := p.send(http.MethodPost, "/v1/orders", upload, withKey(apiKey))
 	p.expect("an upload", got, http.StatusOK)
 	if got.seen != nil && got.seen.Body != upload {
 		p.t.Errorf("%d bytes of an upload arrived, want %d", len(got.seen.Body), len(upload))
@@ -125,9 +120,7 @@ func (p *proxied) streamsAndUploads() {
 	}
 
 	r, err := http.NewRequestWithContext(p.t.Context(), http.MethodGet, p.url+streamPath, http.NoBody)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	must(p.t, err)
 	r.Header = withKey(apiKey)
 	answer, err := p.client.Do(r) // its time is limited
 	if err != nil {
@@ -171,11 +164,9 @@ func (p *proxied) outlivesItsKey() {
 		p.t.Fatal("no WebSocket opens")
 	}
 	p.m.write("revoke/connected", fields("all", true, "force", true))
-	eventually(p.t, 10*time.Second, func() error {
-		if status, _ := p.openSocket(apiKey); status != http.StatusUnauthorized {
-			return fmt.Errorf("a WebSocket with a revoked key is answered %d", status)
-		}
-		return nil
+	becomes(p.t, 10*time.Second, "the status of a WebSocket with a revoked key", http.StatusUnauthorized, func() int {
+		status, _ := p.openSocket(apiKey)
+		return status
 	})
 	if err := echoes(conn); err != nil {
 		p.t.Errorf("the docs say that a revocation does not close an open connection: %v", err)

@@ -5,8 +5,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -39,6 +37,11 @@ type edge struct {
 	dir               string
 }
 
+// newEdge returns a gateway that has a folder and addresses, and does not run yet.
+func newEdge(t testing.TB, m *mount, vault *line) *edge {
+	return &edge{t: t, m: m, vault: vault, dir: harness.NewDir(t), http: harness.FreeAddr(t), grpc: harness.FreeAddr(t), admin: harness.FreeAddr(t)}
+}
+
 // gatewayEdge is gatewayEdgeOn with a mount of its own and the configuration of the
 // docs, in which cors_origins is turned on.
 func gatewayEdge(t testing.TB) *edge {
@@ -50,8 +53,7 @@ func gatewayEdge(t testing.TB) *edge {
 // edits the configuration.
 func gatewayEdgeOn(t testing.TB, m *mount, change func(config string) string) *edge {
 	t.Helper()
-	e := &edge{t: t, m: m, dir: harness.NewDir(t)}
-	e.vault = newLine(t, strings.TrimPrefix(m.srv.Addr, "http://"))
+	e := newEdge(t, m, newLine(t, strings.TrimPrefix(m.srv.Addr, "http://")))
 	m.role("partner", "prefix", "tm_live", "scopes", "orders:read,orders:write", "overlap_period", "10m")
 
 	// The gateway logs in as in production, with only the policy of the docs.
@@ -62,36 +64,38 @@ func gatewayEdgeOn(t testing.TB, m *mount, change func(config string) string) *e
 	e.file("role-id", login.roleID)
 	e.file("secret-id", login.secretID)
 
-	e.http, e.grpc, e.admin = harness.FreeAddr(t), harness.FreeAddr(t), harness.FreeAddr(t)
 	e.config = e.file("gateway.hcl", change(e.fit(docsFile(t, "gateway.hcl"))))
 	e.start()
-	t.Cleanup(func() {
-		for _, name := range issued.FindIn([]byte(e.gateway.Log())) {
-			t.Errorf("the gateway's log has %s in clear", name)
-		}
-	})
 	return e
 }
 
 // start starts the gateway, again if it had ended.
 func (e *edge) start() {
 	e.t.Helper()
-	e.gateway = harness.StartProgram(e.t, harness.ProgramOptions{
-		Bin: harness.Apikeys(e.t), Args: []string{"gateway", "-config=" + e.config}, Dir: e.dir,
-		Ready: func() error { return answers("http://"+e.admin+"/-/ready", http.StatusOK) },
+	e.gateway = e.launch(e.config, e.admin+"/-/ready")
+}
+
+// launch starts a gateway in the folder of e, and waits until a probe passes. Its log must have no secret.
+func (e *edge) launch(config, probe string) *harness.Program {
+	e.t.Helper()
+	gateway := harness.StartProgram(e.t, harness.ProgramOptions{
+		Bin: harness.Apikeys(e.t), Args: []string{"gateway", "-config=" + config}, Dir: e.dir,
+		Ready: func() error { return answers("http://"+probe, http.StatusOK) },
 	})
+	e.t.Cleanup(func() {
+		for _, name := range issued.FindIn([]byte(gateway.Log())) {
+			e.t.Errorf("the gateway's log has %s in clear", name)
+		}
+	})
+	return gateway
 }
 
 func answers(url string, want int) error {
-	answer, err := httpClient.Get(url)
-	if err != nil {
-		return err
+	got, err := fetch(httpClient, http.MethodGet, url, "", nil)
+	if err == nil && got.status != want {
+		err = fmt.Errorf("%s answers %d", url, got.status)
 	}
-	defer func() { _ = answer.Body.Close() }()
-	if answer.StatusCode != want {
-		return fmt.Errorf("%s answers %s", url, answer.Status)
-	}
-	return nil
+	return err
 }
 
 func docsFile(t testing.TB, name string) string {
@@ -112,11 +116,7 @@ func (e *edge) fit(content string, more ...string) string {
 
 func (e *edge) file(name, content string) string {
 	e.t.Helper()
-	path := filepath.Join(e.dir, name)
-	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-		e.t.Fatal(err)
-	}
-	return path
+	return writeFile(e.t, e.dir, name, content)
 }
 
 // askDirectly asks the gateway about orders as a proxy does, from a trusted address.
@@ -126,16 +126,16 @@ func (e *edge) askDirectly(apiKey string) (int, error) {
 }
 
 func (e *edge) askFully(apiKey string) (int, http.Header, error) {
-	r, err := http.NewRequest(http.MethodGet, "http://"+e.http+"/auth", http.NoBody)
-	if err != nil {
-		return 0, nil, err
-	}
-	r.Header = http.Header{"X-Api-Key": {apiKey}, "X-Forwarded-Method": {"GET"}, "X-Forwarded-Uri": {"/v1/orders"}, "X-Forwarded-For": {"203.0.113.9"}}
-	answer, err := httpClient.Do(r)
-	if err != nil {
-		return 0, nil, err
-	}
-	return answer.StatusCode, answer.Header, answer.Body.Close()
+	got, err := e.askAbout("/v1/orders", withKey(apiKey))
+	return got.status, got.fields, err
+}
+
+// askAbout asks the gateway about a request with these header fields, to which it adds those of a proxy.
+func (e *edge) askAbout(uri string, fields http.Header) (result, error) {
+	fields.Set("X-Forwarded-Method", "GET")
+	fields.Set("X-Forwarded-Uri", uri)
+	fields.Set("X-Forwarded-For", "203.0.113.9")
+	return fetch(httpClient, http.MethodGet, "http://"+e.http+"/auth", "", fields)
 }
 
 func (e *edge) asks(status int, apiKey string) {

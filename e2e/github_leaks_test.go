@@ -6,10 +6,7 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
@@ -23,10 +20,7 @@ func TestAKeyThatGitHubHasFoundIsRefused(t *testing.T) {
 	t.Parallel()
 	m := onDev(t)
 	github, listen := githubtest.New(t, "current"), harness.FreeAddr(t)
-	keys := filepath.Join(harness.NewDir(t), "github.json")
-	if err := os.WriteFile(keys, []byte(githubtest.PublicKeys(t, githubtest.New(t, "former"), github)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	keys := writeFile(t, harness.NewDir(t), "github.json", githubtest.PublicKeys(t, githubtest.New(t, "former"), github))
 	e := gatewayEdgeOn(t, m, func(config string) string {
 		return config + "\nlistener \"leaks\" {\n  address = \"" + listen + "\"\n  public_keys_file = \"" + keys + "\"\n}\n"
 	})
@@ -44,17 +38,13 @@ func TestAKeyThatGitHubHasFoundIsRefused(t *testing.T) {
 			matches = append(matches, map[string]string{"token": token, "type": "tm_key", "url": page, "source": "content"})
 		}
 		text, err := json.Marshal(matches)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return string(text)
 	}
 	send := func(r *http.Request, status int) (labels []string) {
 		t.Helper()
 		resp, err := httpClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		body, err := io.ReadAll(resp.Body)
 		_ = resp.Body.Close()
 		if err != nil || resp.StatusCode != status || len(issued.FindIn(body)) > 0 {
@@ -64,9 +54,7 @@ func TestAKeyThatGitHubHasFoundIsRefused(t *testing.T) {
 			var answer []struct {
 				Label string `json:"label"`
 			}
-			if err := json.Unmarshal(body, &answer); err != nil {
-				t.Fatal(err)
-			}
+			must(t, json.Unmarshal(body, &answer))
 			for _, one := range answer {
 				labels = append(labels, one.Label)
 			}
@@ -96,15 +84,6 @@ func TestAKeyThatGitHubHasFoundIsRefused(t *testing.T) {
 	if i := m.read("incidents/" + id); i["source"] != "github" || i["url"] != page {
 		t.Errorf("the incident names %v and %v", i["source"], i["url"])
 	}
-	resp, err := httpClient.Get("http://" + e.admin + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	metrics, _ := io.ReadAll(resp.Body)
-	_ = resp.Body.Close()
-	for _, line := range []string{`{result="taken"} 2`, `{result="unsigned"} 1`} {
-		if !strings.Contains(string(metrics), "apikeys_gateway_leak_messages_total"+line) {
-			t.Errorf("the metrics have no %s", line)
-		}
-	}
+	e.shows("/metrics", `apikeys_gateway_leak_messages_total{result="taken"} 2`)
+	e.shows("/metrics", `apikeys_gateway_leak_messages_total{result="unsigned"} 1`)
 }

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"errors"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -31,14 +30,9 @@ func TestACustomerFetchesTheKeyOnThePageOfTheLink(t *testing.T) {
 
 	// A scanner that opens the link sees a page, and no key.
 	for _, path := range []string{"", "page.js", "page.css"} {
-		resp, err := http.Get(address + path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		body, _ := io.ReadAll(resp.Body)
-		_ = resp.Body.Close()
-		if resp.StatusCode != http.StatusOK || len(body) == 0 || !strings.Contains(resp.Header.Get("Content-Security-Policy"), "default-src 'none'") {
-			t.Errorf("GET %s: %d with %v", address+path, resp.StatusCode, resp.Header)
+		got, err := fetch(httpClient, http.MethodGet, address+path, "", nil)
+		if err != nil || got.status != http.StatusOK || got.body == "" || !strings.Contains(got.fields.Get("Content-Security-Policy"), "default-src 'none'") {
+			t.Errorf("GET %s: %d with %v, %v", address+path, got.status, got.fields, err)
 		}
 	}
 	b := harness.StartBrowser(t)

@@ -63,9 +63,7 @@ func TestEveryPathHasHelpAndAppearsInOpenAPI(t *testing.T) {
 				Responses   map[string]described `json:"responses"`
 				Parameters  []parameter          `json:"parameters"`
 			}
-			if err := json.Unmarshal(raw, &op); err != nil {
-				t.Fatal(err)
-			}
+			must(t, json.Unmarshal(raw, &op))
 			if op.Summary == "" || op.OperationID == "" || len(op.Responses) == 0 {
 				t.Errorf("%s %s: summary %q, id %q, responses %v", method, path, op.Summary, op.OperationID, op.Responses)
 			}
@@ -109,9 +107,7 @@ func TestNewKeyCanBeWrappedAndIsUnwrappedOnce(t *testing.T) {
 	m.role("trading")
 	var body map[string]any
 	out := m.cli("write", "-format=json", "-wrap-ttl=60s", m.path+"/keys/acme", "role=trading")
-	if err := json.Unmarshal([]byte(out), &body); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal([]byte(out), &body))
 	wrap, _ := body["wrap_info"].(map[string]any)
 	token, _ := wrap["token"].(string)
 	if token == "" || strings.Contains(out, "api_key") {

@@ -29,22 +29,11 @@ func TestAnImportDisablesOnlyWhatItIsAskedTo(t *testing.T) {
 			}
 			text += fmt.Sprintf("%s,%s,%s\n", name, keys[name], rest)
 		}
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(file, []byte(text), 0o600))
 	}
-	run := func(code int, stdin, flags string, words ...string) {
+	run := func(code int, flags string, words ...string) {
 		t.Helper()
-		args := append([]string{"import", "-role=partner", "-mount=" + m.path, "-report=" + report}, strings.Fields(flags)...)
-		got, out := people(t, m, stdin, append(args, file)...)
-		for _, want := range words {
-			if !strings.Contains(out, want) {
-				t.Errorf("import %s does not say %q", flags, want)
-			}
-		}
-		if got != code || t.Failed() {
-			t.Fatalf("import %s: exit %d, want %d\n%s", flags, got, code, out)
-		}
+		m.says(t, code, "", append([]string{"import", "-role=partner", "-report=" + report, file}, strings.Fields(flags)...), words...)
 	}
 	accepted := func(names ...string) {
 		t.Helper()
@@ -54,7 +43,7 @@ func TestAnImportDisablesOnlyWhatItIsAskedTo(t *testing.T) {
 	}
 
 	write("good,a@x.example,active", "blocked,b@x.example,blocked", "moved,c@x.example,blocked", "ours,d@x.example,active", "rotated,e@x.example,blocked")
-	run(0, "", "-yes", `add -map="enabled=Status"`, "Imported 5 keys")
+	run(0, "-yes", `add -map="enabled=Status"`, "Imported 5 keys")
 	accepted("good", "blocked", "moved", "ours", "rotated")
 	m.write("keys/ours", fields("enabled", false)) // an operator has a reason for this
 	fresh := m.rotate("rotated")
@@ -63,14 +52,14 @@ func TestAnImportDisablesOnlyWhatItIsAskedTo(t *testing.T) {
 	write("good,a@x.example,active", "blocked,b@x.example,blocked", "moved,new@x.example,blocked", "ours,d@x.example,active", "rotated,e@x.example,blocked",
 		"other,f@x.example,blocked")
 
-	run(2, "", "-yes -map=enabled=Status", "1 unchanged, 5 refused", "For 3, the customer is blocked in "+file+", but the key is enabled: run the same command with -disable",
+	run(2, "-yes -map=enabled=Status", "1 unchanged, 5 refused", "For 3, the customer is blocked in "+file+", but the key is enabled: run the same command with -disable",
 		"Row 5, ours: the key is disabled in the engine", "vault read "+m.path+"/history/ours")
 	ask := "3 keys to disable, because the customer is blocked in " + file + ": blocked, moved, rotated."
-	run(2, "", "-dry-run -disable -map=enabled=Status", ask, "Nothing was imported or disabled, since this was a dry run")
-	run(2, "", "-disable -map=enabled=Status", ask, "cannot ask without a terminal: give -yes")
+	run(2, "-dry-run -disable -map=enabled=Status", ask, "Nothing was imported or disabled, since this was a dry run")
+	run(2, "-disable -map=enabled=Status", ask, "cannot ask without a terminal: give -yes")
 	accepted("good", "blocked", "moved", "rotated")
 
-	run(2, "", "-disable -yes -map=enabled=Status", "Disabled 3 keys.", "Row 4, moved: -disable disables this key, but the key exists with another contact", "Row 7, other: the engine has another key for other.")
+	run(2, "-disable -yes -map=enabled=Status", "Disabled 3 keys.", "Row 4, moved: -disable disables this key, but the key exists with another contact", "Row 7, other: the engine has another key for other.")
 	for _, key := range []string{keys["blocked"], keys["moved"], keys["rotated"], fresh, keys["ours"]} {
 		m.rejects("DISABLED", key)
 	}
@@ -84,8 +73,8 @@ func TestAnImportDisablesOnlyWhatItIsAskedTo(t *testing.T) {
 	}
 
 	// The same again changes nothing, and neither does a file in which nobody is blocked.
-	run(2, "", "-disable -yes -map=enabled=Status", "Imported 0 keys; 3 were there before, and 3 rows were refused")
+	run(2, "-disable -yes -map=enabled=Status", "Imported 0 keys; 3 were there before, and 3 rows were refused")
 	write("good,a@x.example,active", "blocked,b@x.example,active")
-	run(2, "", "-disable -yes -map=enabled=Status", "Row 3, blocked: the key is disabled in the engine")
+	run(2, "-disable -yes -map=enabled=Status", "Row 3, blocked: the key is disabled in the engine")
 	m.rejects("DISABLED", keys["blocked"])
 }

@@ -57,20 +57,10 @@ func TestCustomersMoveInAndChangeNothing(t *testing.T) {
 	e := gatewayEdgeOn(t, m, func(config string) string { return keyBlock.ReplaceAllLiteralString(config, block) })
 	refused := map[int]int{}
 	for _, one := range requests {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+e.http+"/auth", http.NoBody)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.Header = one.header
-		r.Header.Set("X-Forwarded-Method", "GET")
-		r.Header.Set("X-Forwarded-Uri", one.uri)
-		r.Header.Set("X-Forwarded-For", "203.0.113.9")
-		answer, err := httpClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _ = answer.Body.Close(); answer.StatusCode != http.StatusOK {
-			refused[answer.StatusCode]++
+		got, err := e.askAbout(one.uri, one.header)
+		must(t, err)
+		if got.status != http.StatusOK {
+			refused[got.status]++
 		}
 	}
 	if len(refused) > 0 {

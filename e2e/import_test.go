@@ -8,8 +8,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -99,20 +97,11 @@ func TestAnImportKnowsWhichKeysHaveEnded(t *testing.T) {
 	m := onDev(t)
 	m.role("partner")
 	left, leaked := legacyToken(), legacyToken()
-	file := filepath.Join(t.TempDir(), "customers.csv")
-	if err := os.WriteFile(file, []byte("Name,Key\nleft,"+left+"\nleaked,"+leaked+"\nkeyless,\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := writeFile(t, t.TempDir(), "customers.csv", "Name,Key\nleft,"+left+"\nleaked,"+leaked+"\nkeyless,\n")
 	run := func(want int, words ...string) {
 		t.Helper()
-		got, out := people(t, m, "", "import", "-role=partner", "-mount="+m.path, "-yes", file)
-		for _, word := range words {
-			if !strings.Contains(out, word) {
-				t.Errorf("the import does not say %q", word)
-			}
-		}
-		if got != want || strings.Contains(out, "vault delete") || t.Failed() {
-			t.Fatalf("exit %d, want %d\n%s", got, want, out)
+		if out := m.says(t, want, "", []string{"import", "-role=partner", "-yes", file}, words...); strings.Contains(out, "vault delete") {
+			t.Errorf("the import proposes to delete a key:\n%s", out)
 		}
 	}
 	run(2, "Imported 2 keys", "vault write "+m.path+"/keys/keyless role=partner")

@@ -5,6 +5,7 @@ package e2e
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -33,43 +34,35 @@ func TestALeakedKeyIsRefusedEverywhereWithinASecond(t *testing.T) {
 	if i["state"] != "waiting" || i["successors"] != 1.0 {
 		t.Errorf("the incident as it is answered: %v", i)
 	}
-	worst := time.Duration(0)
-	for n, w := range <-results {
-		if w.code != record.CodeCompromised {
-			t.Errorf("verifier %d: %+v", n, w)
-		}
-		worst = max(worst, w.accepted.Sub(answered))
-	}
-	t.Logf("last accepted %s after the answer, the bound is %s; the machine stalled for up to %s", worst, pollInterval+time.Second, time.Duration(f.stalls.longest.Load()))
-	if worst > pollInterval+time.Second+f.stalls.grace() {
-		t.Errorf("a leaked key was accepted %s after the answer", worst)
-	}
+	f.refusedWithin(<-results, record.CodeCompromised, answered, pollInterval+time.Second)
 	successor, _ := m.read("static-creds/acme")["api_key"].(string)
 	f.accept(successor)
-	eventually(t, 20*time.Second, func() error { return passed(m.read("incidents/leak"), "ended", "edge", "told", "adopted") })
+	m.passed(20*time.Second, "leak", "ended", "edge", "told", "adopted")
 }
 
-// passed returns an error unless all these items of an incident's checklist have passed.
-func passed(incident map[string]any, items ...string) error {
-	states := map[string]any{}
-	list, _ := incident["checklist"].([]any)
+// item returns an item of an incident's checklist, as "STATE: EVIDENCE".
+func (m *mount) item(incident, name string) string {
+	m.t.Helper()
+	list, _ := m.read("incidents/" + incident)["checklist"].([]any)
 	for _, one := range list {
-		if check, ok := one.(map[string]any); ok {
-			states[fmt.Sprint(check["item"])] = check["state"]
+		if check, _ := one.(map[string]any); check["item"] == name {
+			return fmt.Sprintf("%v: %v", check["state"], check["evidence"])
 		}
 	}
-	for _, item := range items {
-		if states[item] != "passed" {
-			return fmt.Errorf("%s has not passed: %v", item, incident["checklist"])
-		}
-	}
-	return nil
+	return "there is none"
 }
 
-// incidentKeys is how many keys TestAnIncidentOutlivesItsLeaders has.
-func incidentKeys(t *testing.T) int {
-	t.Helper()
-	return harness.EnvNumber(t, "INCIDENT_KEYS", 300, 600)
+// passed waits until all these items of an incident's checklist have passed.
+func (m *mount) passed(timeout time.Duration, incident string, items ...string) {
+	m.t.Helper()
+	eventually(m.t, timeout, func() error {
+		for _, name := range items {
+			if got := m.item(incident, name); !strings.HasPrefix(got, "passed: ") {
+				return fmt.Errorf("%s is %s", name, got)
+			}
+		}
+		return nil
+	})
 }
 
 // TestAnIncidentOutlivesItsLeaders replaces all keys of a role on a cluster of three, of
@@ -78,7 +71,7 @@ func incidentKeys(t *testing.T) int {
 // many keys there are.
 func TestAnIncidentOutlivesItsLeaders(t *testing.T) {
 	t.Parallel()
-	size := incidentKeys(t)
+	size := harness.EnvNumber(t, "INCIDENT_KEYS", 300, 600)
 	cluster, m := ownCluster(t)
 	m.role("trading", "overlap_period", "1h")
 	leaked := m.importMany("trading", size)
@@ -108,11 +101,8 @@ func TestAnIncidentOutlivesItsLeaders(t *testing.T) {
 	m.worksUntil(size + 1) // until it says that it has finished
 	took := time.Since(begun)
 
-	var i map[string]any
-	eventually(t, 2*time.Minute, func() error { // a new leader counts the keys first
-		i = m.read("incidents/leak")
-		return passed(i, "ended")
-	})
+	m.passed(2*time.Minute, "leak", "ended") // a new leader counts the keys first
+	i := m.read("incidents/leak")
 	if i["done"] != float64(size) || i["failed"] != 0.0 {
 		t.Errorf("the incident counts %v keys, %v failed, want %d and none: %v", i["done"], i["failed"], size, i["checklist"])
 	}

@@ -25,9 +25,7 @@ func (m *mount) snapshot() string {
 		all["history/"+name] = m.read("history/" + name)
 	}
 	raw, err := json.MarshalIndent(all, "", " ")
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	return useCount.ReplaceAllString(string(raw), "")
 }
 

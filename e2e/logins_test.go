@@ -67,9 +67,7 @@ func TestEachLoginOutlivesItsTokens(t *testing.T) {
 	old := s.secretIDsOf("replaced")
 	s.wrapped("replaced")
 	s.admin("auth/"+s.app.mount+"/role/replaced/secret-id-accessor/destroy", "secret_id_accessor", old[0])
-	if err := os.Remove(deleted.SecretIDFile); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(deleted.SecretIDFile))
 	time.Sleep(shortLife + time.Second)
 	allGetIn("after the greatest age")
 
@@ -90,34 +88,15 @@ func newShortLogins(t *testing.T) *shortLogins {
 	// The auth method jwt has the same login as kubernetes, and needs no cluster.
 	public, private, err := ed25519.GenerateKey(nil)
 	der, derErr := x509.MarshalPKIXPublicKey(public)
-	if err := errors.Join(err, derErr); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, derErr))
 	s.admin("sys/auth/"+s.jwtMount, "type", "jwt")
 	s.admin("auth/"+s.jwtMount+"/config", "jwt_supported_algs", "EdDSA", "jwt_validation_pubkeys", []string{string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))})
 	s.admin("auth/"+s.jwtMount+"/role/pod", "role_type", "jwt", "user_claim", "sub", "bound_subject", "pod", "token_policies", s.policy,
 		"token_ttl", "2s", "token_max_ttl", shortLife.String())
 	encode := base64.RawURLEncoding.EncodeToString
 	jwt := encode([]byte(`{"alg":"EdDSA"}`)) + "." + encode(fmt.Appendf(nil, `{"sub":"pod","nbf":%d,"exp":%d}`, time.Now().Unix(), time.Now().Add(time.Hour).Unix()))
-	s.jwtFile = s.store("jwt", jwt+"."+encode(ed25519.Sign(private, []byte(jwt))))
+	s.jwtFile = writeFile(s.t, s.dir, "jwt", jwt+"."+encode(ed25519.Sign(private, []byte(jwt))))
 	return s
-}
-
-// admin writes to a path of Vault itself.
-func (s *shortLogins) admin(path string, pairs ...any) {
-	s.t.Helper()
-	if _, err := s.srv.Client.Logical().Write(path, fields(pairs...)); err != nil {
-		s.t.Fatal(err)
-	}
-}
-
-func (s *shortLogins) store(name, content string) (path string) {
-	s.t.Helper()
-	path = filepath.Join(s.dir, name)
-	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-		s.t.Fatal(err)
-	}
-	return path
 }
 
 // wrapped writes a new wrapped secret id of a role, which it creates if necessary, to the file of that role.
@@ -128,19 +107,15 @@ func (s *shortLogins) wrapped(name string) vaultclient.AppRole {
 	wrapping := s.srv.ClientFor(s.t, s.srv.RootToken)
 	wrapping.SetWrappingLookupFunc(func(string, string) string { return "10m" })
 	secret, err := wrapping.Logical().Write(role+"/secret-id", nil)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return vaultclient.AppRole{Mount: s.app.mount, RoleID: name, SecretIDFile: s.store(name, secret.WrapInfo.Token), Wrapped: true}
+	must(s.t, err)
+	return vaultclient.AppRole{Mount: s.app.mount, RoleID: name, SecretIDFile: writeFile(s.t, s.dir, name, secret.WrapInfo.Token), Wrapped: true}
 }
 
 // secretIDsOf returns the accessors of the secret ids of a role.
 func (s *shortLogins) secretIDsOf(name string) []string {
 	s.t.Helper()
 	listed, err := s.srv.Client.Logical().List("auth/" + s.app.mount + "/role/" + name + "/secret-id")
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	must(s.t, err)
 	return texts(listed.Data["keys"])
 }
 
@@ -154,9 +129,7 @@ func (s *shortLogins) program(dir, command, name string) func() error {
 	client.Stderr = s.t.Output()
 	in, inErr := client.StdinPipe()
 	out, outErr := client.StdoutPipe()
-	if err := errors.Join(inErr, outErr, client.Start()); err != nil {
-		s.t.Fatal(err)
-	}
+	must(s.t, errors.Join(inErr, outErr, client.Start()))
 	s.t.Cleanup(func() { _ = client.Wait() }) // the end of the test has ended it
 	lines := bufio.NewScanner(out)
 	return func() error {

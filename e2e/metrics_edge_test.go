@@ -26,10 +26,7 @@ func TestPrometheusWatchesTheEdge(t *testing.T) {
 	lost := harness.FreeAddr(t)
 	config := strings.NewReplacer(e.http, harness.FreeAddr(t), e.grpc, harness.FreeAddr(t), e.admin, lost, e.vault.addr, away.addr).
 		Replace(e.fit(docsFile(t, "gateway.hcl")))
-	harness.StartProgram(t, harness.ProgramOptions{
-		Bin: harness.Apikeys(t), Args: []string{"gateway", "-config=" + e.file("lost.hcl", config)}, Dir: e.dir,
-		Ready: func() error { return answers("http://"+lost+"/-/healthy", http.StatusOK) },
-	})
+	e.launch(e.file("lost.hcl", config), lost+"/-/healthy")
 	bare := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(bare.Close)
 

@@ -159,9 +159,7 @@ func TestPrometheusScrapesTheMetricsThroughVault(t *testing.T) {
 	// Prometheus learns the names of metrics, roles and codes, but not of keys.
 	for _, label := range []string{"__name__", "role", "code", "type", "hook"} {
 		var values []string
-		if err := prometheus.Get("label/"+label+"/values", nil, &values); err != nil {
-			t.Fatal(err)
-		}
+		must(t, prometheus.Get("label/"+label+"/values", nil, &values))
 		for _, value := range values {
 			if strings.Contains(value, "acme") || strings.Contains(value, m.info("acme").KeyID) {
 				t.Errorf("label %s has %q", label, value)
@@ -180,9 +178,7 @@ func checkDashboard(t *testing.T, prometheus *harness.Prometheus, name string, w
 			Targets []struct{ Expr string }
 		}
 	}
-	if err := json.Unmarshal([]byte(deployed(t, "grafana", name)), &board); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal([]byte(deployed(t, "grafana", name)), &board))
 	variables := strings.NewReplacer("$__rate_interval", "1m", "$__range", "6h", "$job", ".*", "$mount", ".*", "$instance", ".*", "$role", ".*")
 	answered := 0
 	for _, panel := range board.Panels {
@@ -243,18 +239,9 @@ func TestMetricsPolicyReadsTheMetricsAndNothingElse(t *testing.T) {
 	t.Parallel()
 	m := onDev(t)
 	scraper := m.as(metricsToken(t, m))
-	request, err := http.NewRequest(http.MethodGet, m.srv.Addr+"/v1/"+m.path+"/metrics", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	request.Header.Set("Authorization", "Bearer "+scraper.token)
-	resp, err := httpClient.Do(request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusOK || !strings.HasPrefix(resp.Header.Get("Content-Type"), "text/plain; version=0.0.4") {
-		t.Errorf("metrics: %s, %s", resp.Status, resp.Header.Get("Content-Type"))
+	got, err := fetch(httpClient, http.MethodGet, m.srv.Addr+"/v1/"+m.path+"/metrics", "", http.Header{"Authorization": {"Bearer " + scraper.token}})
+	if media := got.fields.Get("Content-Type"); err != nil || got.status != http.StatusOK || !strings.HasPrefix(media, "text/plain; version=0.0.4") {
+		t.Errorf("metrics: %d, %s, %v", got.status, media, err)
 	}
 	scraper.refuses(http.StatusForbidden, http.MethodGet, "metrics/x", nil) // everyRequest has the other paths
 }

@@ -71,9 +71,7 @@ func (m *mount) tryVerify(apiKey string, pairs ...any) (verdict, error) {
 func (m *mount) verify(apiKey string, pairs ...any) verdict {
 	m.t.Helper()
 	v, err := m.tryVerify(apiKey, pairs...)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	return v
 }
 
@@ -120,9 +118,7 @@ type versionInfo struct {
 func (m *mount) info(name string) keyInfo {
 	m.t.Helper()
 	info, err := convert[keyInfo](m.read("keys/" + name))
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	return info
 }
 
@@ -162,9 +158,7 @@ func (m *mount) history(name string) []transition {
 	h, err := convert[struct {
 		Transitions []transition `json:"transitions"`
 	}](m.read("history/" + name))
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	slices.Reverse(h.Transitions)
 	return h.Transitions
 }

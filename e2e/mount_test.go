@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -292,17 +293,28 @@ func eventually(t testing.TB, timeout time.Duration, check func() error) {
 	harness.Eventually(t, timeout, 100*time.Millisecond, check)
 }
 
+// becomes waits until get returns want. what names the value.
+func becomes[T comparable](t testing.TB, timeout time.Duration, what string, want T, get func() T) {
+	t.Helper()
+	eventually(t, timeout, func() error {
+		if got := get(); got != want {
+			return fmt.Errorf("%s is %v, want %v", what, got, want)
+		}
+		return nil
+	})
+}
+
+// growsTo waits until a count is at least want.
+func growsTo[T cmp.Ordered](t testing.TB, timeout time.Duration, what string, want T, get func() T) {
+	t.Helper()
+	becomes(t, timeout, what, want, func() T { return min(get(), want) })
+}
+
 // reaches waits until a moment of an answer is over. Answers have whole seconds, rounded down.
 func reaches(t testing.TB, moment time.Time) {
 	t.Helper()
 	moment = moment.Add(time.Second)
-	left := time.Until(moment)
-	eventually(t, left+10*time.Second, func() error {
-		if time.Now().After(moment) {
-			return nil
-		}
-		return fmt.Errorf("it is not %s yet", moment)
-	})
+	becomes(t, time.Until(moment)+10*time.Second, "whether "+moment.String()+" is over", true, func() bool { return time.Now().After(moment) })
 }
 
 // runUntilEnd calls run in the background. When the test ends, it cancels the context
@@ -318,4 +330,14 @@ func runUntilEnd(t testing.TB, run func(ctx context.Context) error) {
 		cancel()
 		<-ran
 	})
+}
+
+// admin writes to a path of Vault itself as root, and returns the data of the answer.
+func (m *mount) admin(path string, pairs ...any) map[string]any {
+	m.t.Helper()
+	a, err := m.as(m.srv.RootToken).send(http.MethodPost, path, fields(pairs...))
+	if err != nil || !a.ok() {
+		m.t.Fatalf("POST %s: %v, %v", path, a, err)
+	}
+	return a.data
 }

@@ -23,25 +23,19 @@ func TestAnEMailAddressNamesAKeyAndItsHolder(t *testing.T) {
 	m := onDev(t)
 	m.role("people")
 	mounts, err := m.srv.Client.Sys().ListAuth()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	m.srv.Policy(t, m.path+"-people", fmt.Sprintf(`path "%s/static-creds/{{identity.entity.aliases.%s.name}}" { capabilities = ["read"] }
 path "%[1]s/confirm/{{identity.entity.aliases.%[2]s.name}}" { capabilities = ["update"] }`, m.path, mounts["token/"].Accessor))
 	people := []string{"jane.doe+ci@example.com", "bob@example.com"}
 	m.srv.Policy(t, m.path+"-jane", fmt.Sprintf(`path "%s/static-creds/%s" { capabilities = ["read"] }
 path "%[1]s/confirm/%[2]s" { capabilities = ["update"] }`, m.path, people[0]))
 	policies := []string{m.path + "-jane", m.path + "-people"}
-	if a, err := m.send(http.MethodPost, "auth/token/roles/"+m.path, fields("allowed_policies", policies, "allowed_entity_aliases", people)); err != nil || !a.ok() {
-		t.Fatalf("the role of tokens: %v, %v", a, err)
-	}
+	m.admin("auth/token/roles/"+m.path, "allowed_policies", policies, "allowed_entity_aliases", people)
 
 	for i, name := range people {
 		apiKey := m.key(name, "people")
 		made, err := m.srv.Client.Auth().Token().CreateWithRole(&api.TokenCreateRequest{Policies: policies[i : i+1], EntityAlias: name}, m.path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		holder := m.as(made.Auth.ClientToken)
 		if got := strings.TrimSpace(holder.cli("read", "-field=api_key", m.path+"/static-creds/"+name)); got != apiKey {
 			t.Errorf("the CLI reads another key for %s", name)

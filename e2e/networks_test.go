@@ -23,7 +23,7 @@ func TestAForgottenServerIsNamed(t *testing.T) {
 	m.role("partner", "scopes", "orders:read", "overlap_period", "1h")
 	old := m.key("acme", "partner")
 
-	e := &edge{t: t, m: m, dir: harness.NewDir(t), vault: vault, http: harness.FreeAddr(t), grpc: harness.FreeAddr(t), admin: harness.FreeAddr(t)}
+	e := newEdge(t, m, vault)
 	login := regexp.MustCompile(`(?s)auth "approle" \{.*?\}`).ReplaceAllLiteralString(e.fit(docsFile(t, "gateway.hcl")),
 		fmt.Sprintf("auth \"token_file\" { path = %q }", e.file("token", m.token)))
 	e.config = e.file("gateway.hcl", strings.Replace(login, "verifier {", "verifier {\n  report_interval = \"1s\"", 1))
@@ -42,12 +42,7 @@ func TestAForgottenServerIsNamed(t *testing.T) {
 	for i := range servers {
 		use(i, old)
 	}
-	harness.Eventually(t, 20*time.Second, 100*time.Millisecond, func() error {
-		if n := m.info("acme").Versions[0].UseCount; n != servers {
-			return fmt.Errorf("%d uses are reported, want %d", n, servers)
-		}
-		return nil
-	})
+	becomes(t, 20*time.Second, "the count of uses", servers, func() int { return m.info("acme").Versions[0].UseCount })
 	fresh := m.rotate("acme")
 	for i := range servers {
 		if i != forgotten {

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,22 +28,28 @@ func people(t *testing.T, m *mount, stdin string, args ...string) (code int, out
 	return cmd.ProcessState.ExitCode(), string(text)
 }
 
+// says runs a command of apikeys on the mount, checks its exit code and words of its output, and returns the output.
+func (m *mount) says(t *testing.T, code int, stdin string, args []string, words ...string) string {
+	t.Helper()
+	got, out := people(t, m, stdin, append(args, "-mount="+m.path)...)
+	if got != code || slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(out, word) }) {
+		t.Fatalf("apikeys %s: exit %d, want %d and %q\n%s", strings.Join(args, " "), got, code, words, out)
+	}
+	return out
+}
+
 // TestTheCommandsForPeople uses the commands as on a working day, with an import, a
 // refused client and a leak.
 func TestTheCommandsForPeople(t *testing.T) {
 	t.Parallel()
 	m := onDev(t)
-	mounted := "-mount=" + m.path
 	m.role("partner", "overlap_period", "1h", "rollback_window", "24h")
 	says := func(code int, stdin, words string, args ...string) {
 		t.Helper()
-		got, out := people(t, m, stdin, append(args, mounted)...)
-		if got != code || !strings.Contains(out, words) {
-			t.Errorf("apikeys %s: exit %d, want %d and %q\n%s", strings.Join(args, " "), got, code, words, out)
-		}
+		m.says(t, code, stdin, args, words)
 	}
 
-	file := filepath.Join(t.TempDir(), "customers.csv")
+	dir := t.TempDir()
 	text := "Customers of 2026;\r\nCompany;API key;E-Mail\r\n"
 	imported := make([]string, 40)
 	for i := range imported {
@@ -52,17 +58,13 @@ func TestTheCommandsForPeople(t *testing.T) {
 		text += fmt.Sprintf("Partner %d & Söhne;%s;ops@%d.example\r\n", i, imported[i], i)
 	}
 	text += "No key;;\r\nPartner 3 & SÖHNE;another-key-0123456789;\r\n"
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := writeFile(t, dir, "customers.csv", text)
 	says(2, "", "39 keys to import, 0 unchanged, 3 refused", "import", "-role=partner", "-dry-run", file)
 	m.rejects("MALFORMED", imported[7])
 	says(2, "", "Row 44, Partner 3 & SÖHNE: the name comes to partner-3-sohne, as in row 6", "import", "-role=partner", "-yes", file)
 	m.accepts(imported[7])
 	text = strings.NewReplacer("No key;;\r\n", "", "Partner 3 & SÖHNE;another-key-0123456789;\r\n", "").Replace(text)
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, dir, "customers.csv", text)
 	says(0, "", "Imported 1 key; 39 were there before, and 0 rows were refused", "import", "-role=partner", "-yes", file)
 	says(1, "", "a file", "import")
 	says(2, "", "no-such-role", "import", "-role=no-such-role", file)
@@ -89,11 +91,8 @@ func TestTheCommandsForPeople(t *testing.T) {
 	says(0, "", name, "keys", "-role=partner", "-sort=age")
 
 	// A log with keys of two customers was public.
-	log := filepath.Join(t.TempDir(), "access.log")
 	leaked, basic := m.rotate("partner-1-sohne"), base64.StdEncoding.EncodeToString([]byte("acme:"+imported[1]))
-	if err := os.WriteFile(log, []byte("GET /?key="+leaked+" 200\nAuthorization: Basic "+basic), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	log := writeFile(t, dir, "access.log", "GET /?key="+leaked+" 200\nAuthorization: Basic "+basic)
 	says(0, "", "passed", "incident", "open", "-id=log", "-from="+log, "-reason=a public log", "-yes")
 	m.rejects("COMPROMISED", leaked)
 	m.rejects("COMPROMISED", imported[1])

@@ -97,15 +97,11 @@ func TestWatchIntoAPipe(t *testing.T) {
 	m.key("acme", "partner")
 	m.rotate("acme")
 	read, write, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	cmd := exec.Command(harness.Apikeys(t), "watch", "-mount="+m.path)
 	cmd.Env = append(os.Environ(), "VAULT_ADDR="+m.srv.Addr, "VAULT_TOKEN="+m.token, "VAULT_FORMAT=")
 	cmd.Stdout = write
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Process.Kill() })
 	_ = write.Close()
 	lines := bufio.NewScanner(read)

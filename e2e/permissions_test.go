@@ -151,19 +151,13 @@ func TestKeysReachOnlyThoseWhoMayHaveThem(t *testing.T) {
 	t.Run("templates", func(t *testing.T) {
 		m := furnished(t)
 		auth, err := m.srv.Client.Sys().ListAuth()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		name := writePolicy(t, m, "template", strings.NewReplacer("apikeys/", m.path+"/", "auth_oidc_1a2b3c4d", auth["token/"].Accessor).
 			Replace(blockOf(t, security, "{{identity")))
-		if a, err := m.send(http.MethodPost, "auth/token/roles/"+m.path, fields("allowed_policies", name, "allowed_entity_aliases", "*")); err != nil || !a.ok() {
-			t.Fatalf("the role of tokens: %v, %v", a, err)
-		}
+		m.admin("auth/token/roles/"+m.path, "allowed_policies", name, "allowed_entity_aliases", "*")
 		for login, want := range map[string]bool{"globex": true, "gl*": false, "*": false, "+": false} {
 			made, err := m.srv.Client.Auth().Token().CreateWithRole(&api.TokenCreateRequest{Policies: []string{name}, EntityAlias: login}, m.path)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if a := m.as(made.Auth.ClientToken).call(http.MethodGet, "static-creds/globex", nil); a.ok() != want {
 				t.Errorf("the login %s is answered %d %v", login, a.status, a.errs)
 			}
@@ -213,9 +207,7 @@ func TestTheRecommendedAuditLogHasNoSecret(t *testing.T) {
 	m.write("rotate-self", fields("api_key", m.key("other", "trading")))
 	m.write("claim", fields("code", m.write("handover/other", nil)["code"]))
 	misplaced, err := token.New(rand.Reader, token.Format{}, "0123456789ab")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	const imported = "5f4dcc3b5aa765d61d8327deb882cf99"
 	table := everyRequest(m.creds("trading").keyID, harness.Away(t))
 	for _, r := range table {
@@ -252,18 +244,13 @@ func TestDoctorFindsSecretsInTheAuditLog(t *testing.T) {
 	m := onDev(t)
 	viewer := m.with(api.TokenCreateRequest{}, policy(t, "viewer"))
 	help, err := m.send(http.MethodGet, m.path+"/?help=1", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	secret := secretFieldsOf(help.body["openapi"])
 	if !slices.Contains(secret, "code") {
 		t.Fatalf("the secret fields are %v", secret)
 	}
 	all := strings.Join(secret, ",")
-	if a, err := m.send(http.MethodPost, "sys/mounts/"+m.path+"/tune",
-		fields("audit_non_hmac_request_keys", all, "audit_non_hmac_response_keys", "key_id,"+all+",name")); err != nil || !a.ok() {
-		t.Fatalf("tune: %v, %v", a, err)
-	}
+	m.admin("sys/mounts/"+m.path+"/tune", "audit_non_hmac_request_keys", all, "audit_non_hmac_response_keys", "key_id,"+all+",name")
 	code, out := people(t, viewer, "", "doctor", "-mount="+m.path)
 	command := regexp.MustCompile(`(?m)^    vault (secrets tune .*)$`).FindStringSubmatch(out)
 	if code != 3 || command == nil {
@@ -320,21 +307,14 @@ func TestNginxVerifiesTheCertificateOfVault(t *testing.T) {
 			"vault-ca.pem": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: vault.Certificate().Raw})), "main.conf": nginxMain,
 			"api.conf": fmt.Sprintf("upstream %s { server %s; }\nserver { listen %s; location = /health { return 200; }\n%s}", name, vault.Listener.Addr(), listen, location),
 		} {
-			if err := os.WriteFile(filepath.Join(dir, file), []byte(content), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			writeFile(t, dir, file, content)
 		}
 		harness.StartProgram(t, harness.ProgramOptions{
 			Bin: bin, Args: []string{"-p", dir, "-e", "stderr", "-c", filepath.Join(dir, "main.conf")}, Dir: dir,
 			Ready: func() error { return answers("http://"+listen+"/health", http.StatusOK) },
 		})
-		resp, err := httpClient.Post("http://"+listen+"/v1/apikeys/claim", "application/json", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = resp.Body.Close()
-		if resp.StatusCode != want {
-			t.Errorf("with Vault at %s the status is %d, want %d", name, resp.StatusCode, want)
+		if got, err := fetch(httpClient, http.MethodPost, "http://"+listen+"/v1/apikeys/claim", "", nil); err != nil || got.status != want {
+			t.Errorf("with Vault at %s the status is %d, %v; want %d", name, got.status, err, want)
 		}
 	}
 }

@@ -64,12 +64,7 @@ func TestAPluginEndsWithItsServer(t *testing.T) {
 	}
 
 	srv.KillAlone(t)
-	eventually(t, 15*time.Second, func() error {
-		if left := pluginPIDs(t, srv); len(left) > 0 {
-			return fmt.Errorf("the plugin process outlives its server: %v", left)
-		}
-		return nil
-	})
+	becomes(t, 15*time.Second, "the number of plugin processes without a server", 0, func() int { return len(pluginPIDs(t, srv)) })
 }
 
 // TestAKilledPluginMakesNoSecondVersion kills the plugin while it rotates a key, a

@@ -191,8 +191,7 @@ func TestEachActorCanDoItsJobWithItsPolicyAlone(t *testing.T) {
 	m := onDev(t)
 	actor := map[string]*mount{}
 	for _, name := range policies {
-		hcl := strings.ReplaceAll(policy(t, name), "apikeys/", m.path+"/")
-		actor[name] = m.as(newToken(t, m.srv, api.TokenCreateRequest{Policies: []string{writePolicy(t, m, name, hcl)}, NoDefaultPolicy: true, TTL: "1h"}).ClientToken)
+		actor[name] = m.with(api.TokenCreateRequest{}, policy(t, name))
 	}
 	actor["operator"].role("trading", "ttl", "1h")
 	first := actor["operator"].key("acme", "trading")
@@ -260,9 +259,7 @@ func openAPI(t testing.TB, m *mount) map[string]map[string]json.RawMessage {
 	var document struct {
 		Paths map[string]map[string]json.RawMessage `json:"paths"`
 	}
-	if err := json.Unmarshal([]byte(a.text), &document); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal([]byte(a.text), &document))
 	paths := map[string]map[string]json.RawMessage{}
 	for path, item := range document.Paths {
 		if below, ok := strings.CutPrefix(path, "/"+m.path+"/"); ok {

@@ -66,15 +66,15 @@ func TestRolloverOnRaft(t *testing.T) {
 	m := onRaft(t)
 	m.role("trading", "overlap_period", "5s")
 	v1 := m.key("acme", "trading")
-	c := startClient(t, m)
+	c := m.startClient()
 	v2 := m.rotate("acme")
 	m.accepts(v2)
 	m.endsOnTime(v1)
-	c.changesOverTo(2)
+	c.changesOverTo(2, 20*time.Second)
 	m.write("rollback/acme", nil)
 	m.accepts(v1)
 	m.endsOnTime(v2)
-	c.changesOverTo(1)
+	c.changesOverTo(1, 20*time.Second)
 }
 
 // rotates makes the current version of the pair its old one.
@@ -193,12 +193,7 @@ func TestKeysOutliveAnUpgradeInPlaceAndADowngrade(t *testing.T) {
 	leased, _ := lease.data["api_key"].(string)
 	runs := func(version string) {
 		t.Helper()
-		eventually(t, 30*time.Second, func() error {
-			if got := m.read("info")["version"]; got != version {
-				return fmt.Errorf("%v answers, not %s", got, version)
-			}
-			return nil
-		})
+		becomes(t, 30*time.Second, "the version that answers", version, func() string { return fmt.Sprint(m.read("info")["version"]) })
 	}
 
 	runs(pluginVersion)
@@ -281,15 +276,8 @@ func TestNamedKeyOutlivesTheTokenOfItsMaker(t *testing.T) {
 	m.srv.Policy(t, m.path, fmt.Sprintf(`path "%s/*" { capabilities = ["create", "read", "update"] }`, m.path))
 	maker := newToken(t, m.srv, api.TokenCreateRequest{Policies: []string{m.path}, TTL: "1h"})
 	apiKey := m.as(maker.ClientToken).key("acme", "trading")
-	if err := m.srv.Client.Auth().Token().RevokeTree(maker.ClientToken); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, 10*time.Second, func() error {
-		if a := m.as(maker.ClientToken).call("GET", "keys/acme", nil); a.status != 403 {
-			return fmt.Errorf("the token still answers %d", a.status)
-		}
-		return nil
-	})
+	must(t, m.srv.Client.Auth().Token().RevokeTree(maker.ClientToken))
+	becomes(t, 10*time.Second, "the status with the token", 403, func() int { return m.as(maker.ClientToken).call("GET", "keys/acme", nil).status })
 	m.accepts(apiKey)
 	if m.read("static-creds/acme")["api_key"] != apiKey {
 		t.Error("static-creds answers another key")
@@ -307,17 +295,13 @@ func TestALeaderWithoutThePluginNeedsMoreThanAReload(t *testing.T) {
 	file := filepath.Join(srv.PluginDir, harness.PluginName+"-"+pluginVersion)
 
 	srv.Stop(t)
-	if err := os.Rename(file, file+".away"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Rename(file, file+".away"))
 	srv.Start(t)
 	srv.Unseal(t)
 	if a := m.call(http.MethodGet, "info", nil); a.ok() || !strings.Contains(srv.Log(), "failed to create mount entry") {
 		t.Errorf("without the plugin's file, info answers %d %v", a.status, a.errs)
 	}
-	if err := os.Rename(file+".away", file); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Rename(file+".away", file))
 	srv.ReloadPlugin(t, harness.PluginName)
 	m.accepts(apiKey)
 	revocation := fields("all", true, "force", true)
@@ -327,9 +311,7 @@ func TestALeaderWithoutThePluginNeedsMoreThanAReload(t *testing.T) {
 	if m.read("info")["read_only"] != true {
 		t.Error("info does not say that nothing can be stored")
 	}
-	if err := srv.Client.Sys().StepDown(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, srv.Client.Sys().StepDown())
 	eventually(t, time.Minute, func() error {
 		if a := m.call(http.MethodPost, "revoke/acme", revocation); !a.ok() {
 			return fmt.Errorf("revoke after step-down: %d %v", a.status, a.errs)

@@ -68,7 +68,7 @@ type regionalGateway struct {
 // startRegional starts a gateway with the vault blocks that the page has for these regions.
 func startRegional(t testing.TB, name string, regions ...*region) *regionalGateway {
 	t.Helper()
-	e := &edge{t: t, dir: harness.NewDir(t), http: harness.FreeAddr(t), admin: harness.FreeAddr(t)}
+	e := newEdge(t, nil, nil)
 	g := &regionalGateway{edge: e, handover: harness.FreeAddr(t)}
 	config := fmt.Sprintf(`decision_timeout = "20s"
 verifier {
@@ -100,11 +100,6 @@ listener "handover" {
 	}
 	e.config = e.file("gateway.hcl", config)
 	e.start()
-	t.Cleanup(func() {
-		for _, name := range issued.FindIn([]byte(e.gateway.Log())) {
-			t.Errorf("the gateway's log has %s in clear", name)
-		}
-	})
 	return g
 }
 
@@ -113,9 +108,7 @@ func (g *regionalGateway) post(status int, path string, pairs ...any) map[string
 	g.t.Helper()
 	body, _ := json.Marshal(fields(pairs...))
 	resp, err := httpClient.Post("http://"+g.handover+"/v1/apikeys/"+path, "application/json", bytes.NewReader(body))
-	if err != nil {
-		g.t.Fatal(err)
-	}
+	must(g.t, err)
 	defer func() { _ = resp.Body.Close() }()
 	var got struct {
 		Data   map[string]any `json:"data"`
@@ -127,23 +120,19 @@ func (g *regionalGateway) post(status int, path string, pairs ...any) map[string
 	if status != http.StatusOK {
 		return map[string]any{"errors": got.Errors}
 	}
+	noteKeys(got.Data)
 	return got.Data
 }
 
 // shows waits until a page of the admin listener has a text.
-func (g *regionalGateway) shows(path, text string) {
-	g.t.Helper()
-	eventually(g.t, 3*regionPatience, func() error {
-		resp, err := httpClient.Get("http://" + g.admin + path)
-		if err != nil {
-			return err
+func (e *edge) shows(path, text string) {
+	e.t.Helper()
+	eventually(e.t, 3*regionPatience, func() error {
+		got, err := fetch(httpClient, http.MethodGet, "http://"+e.admin+path, "", nil)
+		if err == nil && (got.status != http.StatusOK || !strings.Contains(got.body, text)) {
+			err = fmt.Errorf("%s answers %d without %s", path, got.status, text)
 		}
-		defer func() { _ = resp.Body.Close() }()
-		var body bytes.Buffer
-		if _, err := body.ReadFrom(resp.Body); err != nil || resp.StatusCode != http.StatusOK || !strings.Contains(body.String(), text) {
-			return fmt.Errorf("%s answers %d without %s", path, resp.StatusCode, text)
-		}
-		return nil
+		return err
 	})
 }
 
@@ -187,13 +176,8 @@ func startTraffic(t testing.TB, regions []*region, gateways []*regionalGateway) 
 		for _, done := range rounds {
 			want = append(want, done.Load()+2) // one was under way
 		}
-		eventually(t, 2*time.Minute, func() error {
-			for i, done := range rounds {
-				if done.Load() < want[i] {
-					return fmt.Errorf("%d rounds of requests, want %d", done.Load(), want[i])
-				}
-			}
-			return nil
-		})
+		for i, done := range rounds {
+			growsTo(t, 2*time.Minute, "the number of rounds of requests", want[i], done.Load)
+		}
 	}
 }

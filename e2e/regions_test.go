@@ -68,12 +68,7 @@ func (w *twoRegions) requestsFollowThePrefix() {
 		if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusNoContent {
 			w.t.Fatalf("uses from a cache: %v", err)
 		}
-		eventually(w.t, 3*regionPatience, func() error {
-			if n := r.info(name).version(1).UseCount; n < 41 {
-				return fmt.Errorf("%s has %d uses", name, n)
-			}
-			return nil
-		})
+		growsTo(w.t, 3*regionPatience, "the count of uses of "+name, 41, func() int { return r.info(name).version(1).UseCount })
 	}
 	if got := g.post(http.StatusOK, "report-leak", "tokens", leaked[w.eu]+", "+leaked[w.us]+"\nother_0123456789abcdef")["received"]; got != 3.0 {
 		w.t.Errorf("%v keys were received", got)
@@ -196,13 +191,9 @@ func (w *twoRegions) euMoves() {
 
 	w.eu.line.setCut(true)
 	var snapshot bytes.Buffer
-	if err := old.Client.Sys().RaftSnapshot(&snapshot); err != nil {
-		t.Fatal(err)
-	}
+	must(t, old.Client.Sys().RaftSnapshot(&snapshot))
 	old.Stop(t)
-	if err := next.Client.Sys().RaftSnapshotRestore(&snapshot, true); err != nil {
-		t.Fatal(err)
-	}
+	must(t, next.Client.Sys().RaftSnapshotRestore(&snapshot, true))
 	eventually(t, time.Minute, func() error { return answers(next.Addr+"/v1/sys/health", http.StatusServiceUnavailable) }) // sealed
 	next.RootToken, next.UnsealKey = old.RootToken, old.UnsealKey
 	next.Client.SetToken(old.RootToken)

@@ -61,9 +61,7 @@ func TestAViewerLearnsWhatHappenedToKeys(t *testing.T) {
 	var report struct {
 		Keys []struct{ Name, Since string }
 	}
-	if err := yaml.Unmarshal([]byte(run("", "report", at, "-format=yaml")), &report); err != nil {
-		t.Fatal(err)
-	}
+	must(t, yaml.Unmarshal([]byte(run("", "report", at, "-format=yaml")), &report))
 	if back := report.Keys[1]; back.Since != m.read("keys/back")["created_time"] {
 		t.Errorf("the rollback has changed the age: %+v", back)
 	}

@@ -23,15 +23,7 @@ func TestNoRequestIsRefusedWhileRolesAreOperated(t *testing.T) {
 	m := onRaft(t)
 	m.role("basic", "scopes", "read")
 	m.role("pro", "scopes", "read,trade")
-	apiKeys := make([]string, size)
-	for batch := 0; batch < size; batch += 100 {
-		var items []any
-		for i := batch; i < batch+100; i++ {
-			apiKeys[i] = legacyToken()
-			items = append(items, fields("name", fmt.Sprint("customer-", i), "role", "basic", "import_key", apiKeys[i]))
-		}
-		m.write("import", fields("batch_input", items))
-	}
+	apiKeys := m.importMany("basic", size)
 	edge := m.startFleet(m.srv.Addr).verifiers[0]
 	ctx, stop := context.WithCancel(t.Context())
 	var sending sync.WaitGroup
@@ -52,12 +44,7 @@ func TestNoRequestIsRefusedWhileRolesAreOperated(t *testing.T) {
 	}
 	aSecond := func() {
 		goal := sent.Load() + 20*customers
-		eventually(t, time.Minute, func() error {
-			if sent.Load() < goal {
-				return fmt.Errorf("%d requests were sent", sent.Load())
-			}
-			return nil
-		})
+		growsTo(t, time.Minute, "the number of requests", goal, sent.Load)
 	}
 	// halt starts or resumes the rotation, and gives it an action once it has rotated more keys.
 	rotated := 0.0
@@ -77,11 +64,11 @@ func TestNoRequestIsRefusedWhileRolesAreOperated(t *testing.T) {
 	}
 	aSecond()
 	halt(nil, "pause", "paused")
-	m.refuses(http.StatusBadRequest, http.MethodPost, "keys/customer-0", fields("role", "pro"), "is paused")
+	m.refuses(http.StatusBadRequest, http.MethodPost, "keys/client-00000", fields("role", "pro"), "is paused")
 	halt(fields("action", "resume"), "stop", "finished")
 
 	for i, apiKey := range apiKeys[:customers] {
-		name := fmt.Sprint("customer-", i)
+		name := fmt.Sprintf("client-%05d", i)
 		next := m.rotate(name) // the key in use is in its overlap, whether the job has come to it or not
 		m.must(http.MethodPatch, "keys/"+name, fields("role", "pro", "custom_metadata", fields("plan", "pro")))
 		for _, apiKey := range []string{apiKey, next} {

@@ -10,7 +10,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"strconv"
 	"testing"
 	"time"
 
@@ -25,52 +24,34 @@ import (
 func TestCustomersReplaceTheirKeys(t *testing.T) {
 	t.Parallel()
 	packages := clientPackages(t)
-	rotations := 20
-	if n, err := strconv.Atoi(os.Getenv("CLIENT_ROTATIONS")); err == nil {
-		rotations = n
-	}
+	rotations := harness.EnvNumber(t, "CLIENT_ROTATIONS", 1, 20)
 	const every = 4 * time.Second
-	engine := harness.StartEmbedded(t)
-	ask := func(path string, data map[string]any) map[string]any {
-		t.Helper()
-		answer, err := engine.Client.Logical().WriteWithContext(t.Context(), "apikeys/"+path, data)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if answer == nil {
-			return nil
-		}
-		return answer.Data
-	}
-	ask("roles/partner", map[string]any{"self_rotation": true, "retrievable": true, "overlap_period": "3s"})
-	ask("keys/acme", map[string]any{"role": "partner"})
-	code := fmt.Sprint(ask("handover/acme", nil)["code"])
+	m, _ := embedded(t)
+	m.role("partner", "self_rotation", true, "retrievable", true, "overlap_period", "3s")
+	m.key("acme", "partner")
+	code := fmt.Sprint(m.write("handover/acme", nil)["code"])
 
 	dir := harness.NewDir(t)
 	auth, customers := harness.FreeAddr(t), harness.FreeAddr(t)
 	link := "http://" + customers + "/acme/"
 	config := fmt.Sprintf("verifier {\n  poll_interval   = \"200ms\"\n  report_interval = \"200ms\"\n}\nlistener \"http\" {\n  address = %q\n}\nlistener \"handover\" {\n  address    = %q\n  public_url = %q\n}\nroute \"all\" {\n  path = \"/\"\n}\n",
 		auth, customers, link)
-	if err := os.WriteFile(filepath.Join(dir, "gateway.hcl"), []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, dir, "gateway.hcl", config)
 	harness.StartProgram(t, harness.ProgramOptions{
 		Bin: harness.Apikeys(t), Args: []string{"gateway", "-config=gateway.hcl"}, Dir: dir,
-		Env:   []string{"VAULT_ADDR=" + engine.Addr, "VAULT_TOKEN=" + engine.RootToken},
+		Env:   []string{"VAULT_ADDR=" + m.srv.Addr, "VAULT_TOKEN=" + m.token},
 		Ready: func() error { return answers(link, http.StatusOK) },
 	})
 	server := &apiServer{Server: httptest.NewServer(behindGateway(t, "http://"+auth+"/auth"))}
 	t.Cleanup(server.Close)
 
-	file, other := filepath.Join(dir, "key.json"), filepath.Join(dir, "copy.json")
+	file := filepath.Join(dir, "key.json")
 	claims := consumer.ClaimsFile(file)
 	claims.ReplaceEvery = every
 	if _, err := claims.Redeem(t.Context(), link+"#"+code); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(other, []byte(harness.ReadFile(t, file)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	other := writeFile(t, dir, "copy.json", harness.ReadFile(t, file))
 	l := consume(t, server, 1, consumer.Config{Origin: claims})
 	env := append(os.Environ(), "PYTHONPATH="+filepath.Join(packages, "python"), fmt.Sprintf("REPLACE_EVERY=%d", every/time.Second))
 	clients := map[string]func() outcome{
@@ -78,7 +59,7 @@ func TestCustomersReplaceTheirKeys(t *testing.T) {
 		"TypeScript": runClient(t, packages, append(env, "KEY_FILE="+other), "node", "load.mjs", server.URL+"/"),
 	}
 	harness.Eventually(t, time.Duration(rotations)*20*time.Second, 200*time.Millisecond, func() error {
-		ask("sweep", nil) // what has waited for its first use becomes the current version
+		m.write("sweep", nil) // what has waited for its first use becomes the current version
 		if now := l.source.Current().Version(); now <= rotations {
 			return fmt.Errorf("the key has version %d", now)
 		}

@@ -3,9 +3,6 @@
 package e2e
 
 import (
-	"bytes"
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"testing"
 	"time"
@@ -24,61 +21,30 @@ func TestAThiefIsLockedOutByThePlaybook(t *testing.T) {
 		return config + "\nlistener \"handover\" {\n  address = \"" + addr + "\"\n  public_url = \"http://" + addr + "/\"\n}\n"
 	})
 	m.role("partner", "self_rotation", true)
-	// ask makes a request without a Vault token, as thieves and customers do.
-	ask := func(path, field, value string) (int, string) {
-		t.Helper()
-		body, err := json.Marshal(map[string]string{field: value})
-		if err != nil {
-			t.Fatal(err)
-		}
-		resp, err := http.Post("http://"+addr+"/v1/apikeys/"+path, "application/json", bytes.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = resp.Body.Close() }()
-		var answer struct {
-			Data struct {
-				APIKey string `json:"api_key"`
-			}
-		}
-		if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil {
-			t.Fatal(err)
-		}
-		if answer.Data.APIKey != "" {
-			issued.add(answer.Data.APIKey, "a key of "+path)
-		}
-		return resp.StatusCode, answer.Data.APIKey
-	}
+	// Thieves and customers make their requests without a Vault token.
+	public := &regionalGateway{edge: e, handover: addr}
 	stolen := m.key("acme", "partner", "scopes", "orders:read")
-	status, second := ask("rotate-self", "api_key", stolen)
-	if status != http.StatusOK || second == "" || second == stolen {
-		t.Fatalf("rotate-self answers %d", status)
+	second, _ := public.post(http.StatusOK, "rotate-self", "api_key", stolen)["api_key"].(string)
+	if second == "" || second == stolen {
+		t.Fatal("rotate-self answers no new key")
 	}
 	e.becomes(http.StatusOK, second)
-	eventually(t, time.Minute, func() error { // until the gateway has reported the use
+	becomes(t, time.Minute, "the current version", 2, func() int { // once the gateway has reported the use
 		m.write("sweep", nil)
-		if now := m.info("acme").CurrentVersion; now != 2 {
-			return fmt.Errorf("version %d is current", now)
-		}
-		return nil
+		return m.info("acme").CurrentVersion
 	})
 	e.becomes(http.StatusOK, stolen) // the customer's programs are not refused
-	if status, got := ask("rotate-self", "api_key", stolen); status != http.StatusOK || got != second {
-		t.Errorf("the customer gets another key than the thief: %d", status)
+	if public.post(http.StatusOK, "rotate-self", "api_key", stolen)["api_key"] != second {
+		t.Error("the customer gets another key than the thief")
 	}
 
 	m.write("incidents/leak", fields("tokens", stolen, "mode", "replace", "reason", "found in public"))
 	for _, apiKey := range []string{stolen, second} {
 		e.becomes(http.StatusUnauthorized, apiKey)
-		if status, _ := ask("rotate-self", "api_key", apiKey); status != http.StatusBadRequest {
-			t.Errorf("the thief exchanges a key that has ended: %d", status)
-		}
+		public.post(http.StatusBadRequest, "rotate-self", "api_key", apiKey)
 	}
 	code, _ := m.write("handover/acme", nil)["code"].(string)
 	issued.add(code, aClaimCode)
-	status, fresh := ask("claim", "code", code)
-	if status != http.StatusOK {
-		t.Fatalf("the customer's code is answered %d", status)
-	}
+	fresh, _ := public.post(http.StatusOK, "claim", "code", code)["api_key"].(string)
 	e.becomes(http.StatusOK, fresh)
 }

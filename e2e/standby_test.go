@@ -36,15 +36,11 @@ func TestAWriteArrivesWholeByAStandbyThatDoesNotForward(t *testing.T) {
 	}
 	transport := &unforwarded{}
 	client, err := vaultclient.New(vaultclient.Config{Address: standby.Addr, Auth: vaultclient.Token(leader.RootToken), Transport: transport})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var made struct {
 		APIKey string `json:"api_key"`
 	}
-	if err := client.Write(t.Context(), "keys/acme", fields("role", "trading", "custom_metadata", fields("owner", "blue")), &made); err != nil {
-		t.Fatal(err)
-	}
+	must(t, client.Write(t.Context(), "keys/acme", fields("role", "trading", "custom_metadata", fields("owner", "blue")), &made))
 	issued.add(made.APIKey, "a key made by a standby")
 	if v := m.accepts(made.APIKey); v.Name != "acme" || transport.redirected == 0 {
 		t.Errorf("the key is %+v, after %d redirects", v, transport.redirected)

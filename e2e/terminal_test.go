@@ -35,9 +35,7 @@ func onTerminal(t *testing.T, columns, lines uint16, env []string, name string, 
 	cmd := exec.Command(name, args...)
 	cmd.Env = append(append(os.Environ(), "TERM=xterm-256color", "VAULT_FORMAT="), env...)
 	keys, err := pty.StartWithSize(cmd, &pty.Winsize{Cols: columns, Rows: lines})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	p := &terminal{t: t, cmd: cmd, keys: keys, done: make(chan struct{})}
 	go func() {
 		defer close(p.done)
@@ -98,9 +96,7 @@ func (p *terminal) types(keys string) {
 
 func (p *terminal) resize(columns, lines uint16) {
 	p.t.Helper()
-	if err := pty.Setsize(p.keys, &pty.Winsize{Cols: columns, Rows: lines}); err != nil {
-		p.t.Fatal(err)
-	}
+	must(p.t, pty.Setsize(p.keys, &pty.Winsize{Cols: columns, Rows: lines}))
 }
 
 // ends waits for the end of the program, and returns its exit code.

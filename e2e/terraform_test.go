@@ -24,9 +24,7 @@ func (m *mount) generic(path, dataJSON string) {
 func (m *mount) readsBack(path, dataJSON string) {
 	m.t.Helper()
 	var wrote map[string]any
-	if err := json.Unmarshal([]byte(dataJSON), &wrote); err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, json.Unmarshal([]byte(dataJSON), &wrote))
 	read := m.read(path)
 	for field, want := range wrote {
 		if got, ok := read[field]; !ok || !reflect.DeepEqual(got, want) {
@@ -53,9 +51,7 @@ func TestWhatTerraformWritesReadsBackEqual(t *testing.T) {
 func (m *mount) differsFrom(path, dataJSON string, defaults map[string]any, but ...string) {
 	m.t.Helper()
 	var wrote map[string]any
-	if err := json.Unmarshal([]byte(dataJSON), &wrote); err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, json.Unmarshal([]byte(dataJSON), &wrote))
 	for field, value := range wrote {
 		if reflect.DeepEqual(value, defaults[field]) && !slices.Contains(but, field) {
 			m.t.Errorf("%s: %v is the default of %s and proves nothing", path, value, field)

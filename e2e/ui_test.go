@@ -23,8 +23,7 @@ import (
 // selector contain a text.
 func (m *mount) openUI(t *testing.T) (b *harness.Browser, page *harness.Program, token string, shows func(selector, want string)) {
 	t.Helper()
-	viewer := writePolicy(t, m, "viewer", strings.ReplaceAll(policy(t, "viewer"), "apikeys/", m.path+"/"))
-	token = newToken(t, m.srv, api.TokenCreateRequest{Policies: []string{viewer}, NoDefaultPolicy: true, TTL: "1h", DisplayName: "support"}).ClientToken
+	token = m.with(api.TokenCreateRequest{DisplayName: "support"}, policy(t, "viewer")).token
 	page = harness.StartProgram(t, harness.ProgramOptions{
 		Bin: harness.Apikeys(t), Args: []string{"ui", "-no-browser", "-mount=" + m.path}, Dir: harness.NewDir(t),
 		Env: []string{"VAULT_ADDR=" + m.srv.Addr, "VAULT_TOKEN=" + token}, Ready: func() error { return nil },
@@ -81,9 +80,7 @@ func TestAViewerLooksAtThePage(t *testing.T) {
 	// The command that the page shows works for an operator who copies it.
 	command := b.Run(`return [...document.querySelectorAll("main code")].map((e) => e.textContent).find((text) => text.includes("extend/"))`)
 	tools := t.TempDir()
-	if err := os.Symlink(harness.Binary(t), filepath.Join(tools, "vault")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Symlink(harness.Binary(t), filepath.Join(tools, "vault")))
 	shell := exec.Command("sh", "-c", command)
 	shell.Env = []string{"PATH=" + tools, "HOME=" + tools, "VAULT_ADDR=" + m.srv.Addr, "VAULT_TOKEN=" + m.token}
 	if out, err := shell.CombinedOutput(); err != nil {
@@ -98,9 +95,7 @@ func TestAViewerLooksAtThePage(t *testing.T) {
 	shows(".checklist .passed", "Vault refuses the old keys")
 	shows(".lead", "found in a public repository")
 
-	if err := m.srv.Client.Auth().Token().RevokeTree(token); err != nil {
-		t.Fatal(err)
-	}
+	must(t, m.srv.Client.Auth().Token().RevokeTree(token))
 	b.Click(".about .again")
 	shows("#notice", "Your token has ended")
 	shows("#notice", "VAULT_TOKEN")
@@ -150,12 +145,7 @@ func TestSupportFindsCustomersAmongMany(t *testing.T) {
 	b.Resize(harness.Screen{Width: 1280, Height: 900})
 	is := func(expression string) {
 		t.Helper()
-		eventually(t, 20*time.Second, func() error {
-			if got := b.Run("return String(" + expression + ")"); got != "true" {
-				return fmt.Errorf("%s is %s", expression, got)
-			}
-			return nil
-		})
+		becomes(t, 20*time.Second, expression, "true", func() string { return b.Run("return String(" + expression + ")") })
 	}
 	search := func(text string) {
 		b.Run(`document.getElementById("text").value = ""`)

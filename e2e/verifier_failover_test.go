@@ -98,20 +98,6 @@ func TestTwentyVerifiersThroughFailovers(t *testing.T) {
 			}
 		})
 	}
-	refusedEverywhere := func(what, apiKey string, since time.Time) {
-		t.Helper()
-		worst := time.Duration(0)
-		for i, w := range f.untilRefused(apiKey, 60*time.Second) {
-			if w.code != record.CodeRevoked {
-				t.Errorf("%s: verifier %d: %+v", what, i, w)
-			}
-			worst = max(worst, w.accepted.Sub(since))
-		}
-		t.Logf("%s: last accepted %s after the answer, the bound is %s; the machine stalled for up to %s", what, worst, revocationBound, time.Duration(f.stalls.longest.Load()))
-		if worst > revocationBound+f.stalls.grace() {
-			t.Errorf("%s: accepted %s after the answer to its revocation", what, worst)
-		}
-	}
 	changeOver := func(end func(leader *harness.Server)) {
 		old := m.srv
 		end(old)
@@ -152,7 +138,8 @@ func TestTwentyVerifiersThroughFailovers(t *testing.T) {
 	changeOver(func(leader *harness.Server) { leader.Kill(t) })
 	f.accept(later)
 	m.write("revoke/later", fields("all", true, "force", true))
-	refusedEverywhere("revoked by the third leader", later, time.Now())
+	revoked = time.Now() // by the third leader
+	f.refusedWithin(f.untilRefused(later, 60*time.Second), record.CodeRevoked, revoked, revocationBound)
 	close(stop)
 	load.Wait()
 	t.Logf("%d requests with valid keys, %d of them unavailable", requests.Load(), unavailable.Load())
@@ -202,27 +189,20 @@ func TestARevocationDuringAFailover(t *testing.T) {
 		}
 		return fmt.Errorf("no node revokes: %w", errors.Join(failures...))
 	})
-	worst, stalest := time.Duration(0), time.Duration(0)
-	for i, w := range <-results {
-		if w.code != record.CodeRevoked {
-			t.Errorf("verifier %d: %+v", i, w)
-		}
+	all := <-results
+	for i, w := range all {
 		if w.knew.After(revoked) {
 			t.Errorf("verifier %d accepted the key after the feed had answered a question from %s after its revocation", i, w.knew.Sub(revoked))
 		}
 		if w.stalest > maxStale {
 			t.Errorf("verifier %d accepted the key %s after the last answer of the feed", i, w.stalest)
 		}
-		worst, stalest = max(worst, w.accepted.Sub(revoked)), max(stalest, w.stalest)
 	}
-	t.Logf("revoked %s after the leader died, by try %d; last accepted %s later, at most %s after an answer of the feed; the machine stalled for up to %s",
-		revoked.Sub(killed), tries, worst, stalest, time.Duration(f.stalls.longest.Load()))
+	t.Logf("revoked %s after the leader died, by try %d", revoked.Sub(killed), tries)
 	// The node that revoked the key leads, and answers the feed. So the bound of a
 	// healthy feed applies, plus the timeout of a request that was sent before the
 	// failover was over.
-	if most := requestTimeout + revocationBound + f.stalls.grace(); worst > most {
-		t.Errorf("the key was accepted until %s after the answer to its revocation, want %s at most", worst, most)
-	}
+	f.refusedWithin(all, record.CodeRevoked, revoked, requestTimeout+revocationBound)
 	m.srv = cluster.Leader(t)
 	eventually(t, time.Minute, func() error {
 		for i, v := range f.verifiers {

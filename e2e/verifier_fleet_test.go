@@ -5,7 +5,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -31,30 +30,19 @@ type edgeFleet struct {
 // startFleet runs verifiers against an address until the test ends.
 func (m *mount) startFleet(address string, change ...func(*verifier.Config)) *edgeFleet {
 	m.t.Helper()
-	name := writePolicy(m.t, m, "fleet", strings.ReplaceAll(policy(m.t, "verifier"), "apikeys/", m.path+"/"))
 	f := &edgeFleet{m: m, stalls: watchStalls(m.t)}
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	m.t.Cleanup(func() {
-		cancel()
-		running.Wait()
-	})
 	for i := range fleetSize {
-		token := newToken(m.t, m.srv, api.TokenCreateRequest{Policies: []string{name}, NoDefaultPolicy: true, TTL: "1h"}).ClientToken
+		token := m.with(api.TokenCreateRequest{}, policy(m.t, "verifier")).token
 		client, err := vaultclient.New(vaultclient.Config{Address: address, Mount: m.path, Auth: vaultclient.Token(token)})
-		if err != nil {
-			m.t.Fatal(err)
-		}
+		must(m.t, err)
 		config := verifier.Config{Vault: client, Name: fmt.Sprintf("edge-%d", i), Source: "eu"}
 		for _, f := range change {
 			f(&config)
 		}
 		v, err := verifier.New(config)
-		if err != nil {
-			m.t.Fatal(err)
-		}
-		running.Go(func() { _ = client.Run(ctx) })
-		running.Go(func() { _ = v.Run(ctx) })
+		must(m.t, err)
+		runUntilEnd(m.t, client.Run)
+		runUntilEnd(m.t, v.Run)
 		f.verifiers = append(f.verifiers, v)
 	}
 	eventually(m.t, 30*time.Second, func() error {
@@ -81,7 +69,6 @@ func (f *edgeFleet) accept(apiKey string) {
 // watched records what one verifier answered about a key.
 type watched struct {
 	accepted, refused           time.Time // last accepted, first refused
-	firstAsked                  time.Time // when the request that was refused first was sent
 	acceptances, unavailability int
 	code                        record.Code
 	// knew is when the latest poll was sent that the feed had answered before the
@@ -112,7 +99,7 @@ func (f *edgeFleet) untilRefused(apiKey string, limit time.Duration) []watched {
 					}
 					w.stalest = max(w.stalest, age)
 				case verifier.Refused:
-					w.firstAsked, w.refused, w.code = asked, time.Now(), r.Code
+					w.refused, w.code = time.Now(), r.Code
 				case verifier.Unavailable, verifier.VerdictUnknown:
 					w.unavailability++
 				}
@@ -122,6 +109,24 @@ func (f *edgeFleet) untilRefused(apiKey string, limit time.Duration) []watched {
 	}
 	watching.Wait()
 	return all
+}
+
+// refusedWithin checks that all verifiers have refused a key with a code, and that none has
+// accepted it later than bound after Vault had answered the request that ended it.
+func (f *edgeFleet) refusedWithin(all []watched, code record.Code, answered time.Time, bound time.Duration) {
+	t := f.m.t
+	t.Helper()
+	worst := time.Duration(0)
+	for i, w := range all {
+		if w.code != code {
+			t.Errorf("verifier %d: %+v", i, w)
+		}
+		worst = max(worst, w.accepted.Sub(answered))
+	}
+	t.Logf("last accepted %s after the answer, the bound is %s; the machine stalled for up to %s", worst, bound, time.Duration(f.stalls.longest.Load()))
+	if worst > bound+f.stalls.grace() {
+		t.Errorf("the key was accepted %s after the answer, want %s at most", worst, bound)
+	}
 }
 
 // stalls measures the longest time for which the machine did not let this process run.

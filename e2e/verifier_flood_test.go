@@ -5,7 +5,6 @@ package e2e
 import (
 	"crypto/rand"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -23,12 +22,7 @@ func TestAKeyOfAnotherMountIsAcceptedOnceItIsImported(t *testing.T) {
 	m := onDev(t)
 	m.role("trading")
 	v := m.startVerifier("following", func(*verifier.Config) {})
-	eventually(t, 20*time.Second, func() error {
-		if v.Stats().Syncs == 0 {
-			return errors.New("the verifier has heard nothing yet")
-		}
-		return nil
-	})
+	growsTo(t, 20*time.Second, "the number of answers of the feed", 1, func() uint64 { return v.Stats().Syncs })
 	foreign := keyOf(t, func(id string) string { return id })
 	asked := v.Stats().Lookups
 	if r, err := v.Verify(t.Context(), foreign, verifier.Check{}); r.Verdict != verifier.Refused {
@@ -98,12 +92,7 @@ func TestAFloodOfUnknownKeysHoldsUpNone(t *testing.T) {
 	}
 	stop := sync.OnceFunc(func() { close(end); flood.Wait() })
 	defer stop()
-	eventually(t, 20*time.Second, func() error {
-		if limited := v.Stats().Limited; limited < 100 {
-			return fmt.Errorf("only %d unknown keys were beyond the limit", limited)
-		}
-		return nil
-	})
+	growsTo(t, 20*time.Second, "the number of unknown keys beyond the limit", 100, func() uint64 { return v.Stats().Limited })
 	accepted("a key from before", old)
 	for i := range 10 {
 		accepted("a new key", m.key(fmt.Sprintf("new-%d", i), "trading"))

@@ -3,15 +3,14 @@
 package e2e
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
-	"sync"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier"
 )
@@ -34,24 +33,9 @@ func TestTwentyVerifiersRefuseARevocationWithinThePoll(t *testing.T) {
 	time.Sleep(300 * time.Millisecond)
 	m.write("revoke/acme", fields("version", 1))
 	revoked := time.Now()
-	worst := time.Duration(0)
-	for i, w := range <-results {
-		if w.refused.IsZero() || w.code != record.CodeRevoked {
-			t.Errorf("verifier %d: %+v", i, w)
-		}
-		worst = max(worst, w.accepted.Sub(revoked))
-	}
-	t.Logf("last accepted %s after the answer to the revocation, the bound is %s; the machine stalled for up to %s", worst, revocationBound, time.Duration(f.stalls.longest.Load()))
-	if worst > revocationBound+f.stalls.grace() {
-		t.Errorf("a revoked version was accepted %s after the answer to its revocation", worst)
-	}
+	f.refusedWithin(<-results, record.CodeRevoked, revoked, revocationBound)
 	f.accept(second)
-	eventually(t, 40*time.Second, func() error {
-		if n := m.use("acme").Versions["2"].UseCount; n < 2*fleetSize {
-			return fmt.Errorf("%d uses were reported", n)
-		}
-		return nil
-	})
+	growsTo(t, 40*time.Second, "the count of uses", 2*fleetSize, func() int { return m.use("acme").version(2).UseCount })
 }
 
 func TestTwentyVerifiersRetireAVersionAtItsDeadline(t *testing.T) {
@@ -94,8 +78,10 @@ func TestVerifierBridgesASealedAndAMissingVault(t *testing.T) {
 	m := enable(t, srv, "apikeys")
 	m.role("trading", "overlap_period", "1h")
 	cached, other, third := m.key("acme", "trading"), m.key("other", "trading"), m.key("third", "trading")
-	var log lockedBuffer
-	v := m.startVerifier("edge", func(c *verifier.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	must(t, err)
+	t.Cleanup(func() { _ = log.Close() })
+	v := m.startVerifier("edge", func(c *verifier.Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })
 	wants := func(verdict verifier.Verdict, apiKey string) {
 		t.Helper()
 		if r, err := v.Verify(t.Context(), apiKey, verifier.Check{}); r.Verdict != verdict {
@@ -125,12 +111,7 @@ func TestVerifierBridgesASealedAndAMissingVault(t *testing.T) {
 	srv.Seal(t)
 	wants(verifier.Accepted, cached)
 	wants(verifier.Unavailable, other)
-	eventually(t, 20*time.Second, func() error {
-		if v.Health().LastError == nil {
-			return errors.New("the loss of the feed is not noticed")
-		}
-		return nil
-	})
+	becomes(t, 20*time.Second, "whether the loss of the feed is noticed", true, func() bool { return v.Health().LastError != nil })
 	wants(verifier.Accepted, cached)
 	srv.Unseal(t)
 	recovers(other, cached)
@@ -147,33 +128,11 @@ func TestVerifierBridgesASealedAndAMissingVault(t *testing.T) {
 	}
 	recovers(third)
 	m.write("revoke/acme", fields("all", true, "force", true))
-	eventually(t, 10*time.Second, func() error {
+	becomes(t, 10*time.Second, "the code of a revoked key", record.CodeRevoked, func() record.Code {
 		r, _ := v.Verify(t.Context(), cached, verifier.Check{})
-		if r.Code != record.CodeRevoked {
-			return fmt.Errorf("a revoked key is %s %s", r.Verdict, r.Code)
-		}
-		return nil
+		return r.Code
 	})
-	for _, apiKey := range []string{cached, other, third} {
-		if strings.Contains(log.String(), apiKey) {
-			t.Error("the log has a key in clear")
-		}
+	if found := issued.FindIn([]byte(harness.ReadFile(t, log.Name()))); len(found) > 0 {
+		t.Errorf("the log has %v in clear", found)
 	}
-}
-
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *lockedBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *lockedBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
 }

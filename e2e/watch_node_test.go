@@ -3,18 +3,14 @@
 package e2e
 
 import (
-	"bufio"
-	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -24,19 +20,14 @@ import (
 // nodeReceiver is the receiver of testdata/webhook-receiver, which verifies
 // with the package standardwebhooks for Node.
 type nodeReceiver struct {
-	t    testing.TB
-	dir  string
-	port string
-
-	mu  sync.Mutex
-	cmd *exec.Cmd
-	got []nodeMessage
+	t               testing.TB
+	node, dir, addr string
+	program         *harness.Program
 }
 
 // nodeMessage is a line that the receiver prints for a request.
 type nodeMessage struct {
 	message
-	Port       int   `json:"port"`
 	Refused    bool  `json:"refused"`
 	Accepted   bool  `json:"accepted"`
 	SignedBy   []int `json:"signed_by"`
@@ -47,27 +38,14 @@ type nodeMessage struct {
 // that is not possible it skips the test, or fails it where nothing may be missing.
 func needsNode(t testing.TB) *nodeReceiver {
 	t.Helper()
-	r := &nodeReceiver{t: t, dir: t.TempDir(), port: "0"}
+	r := &nodeReceiver{t: t, node: harness.Tool(t, "node", "on Debian: apt-get install nodejs npm"), dir: harness.NewDir(t), addr: harness.FreeAddr(t)}
 	for _, name := range []string{"package.json", "package-lock.json", ".npmrc", "receiver.mjs"} {
-		content, err := os.ReadFile(filepath.Join("testdata", "webhook-receiver", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(r.dir, name), content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		writeFile(t, r.dir, name, harness.ReadFile(t, "testdata", "webhook-receiver", name))
 	}
-	_, err := exec.LookPath("node")
-	if err == nil {
-		install := exec.CommandContext(t.Context(), "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline")
-		install.Dir = r.dir
-		var said []byte
-		if said, err = install.CombinedOutput(); err != nil {
-			err = fmt.Errorf("npm ci: %w\n%s", err, said)
-		}
-	}
-	if err != nil {
-		harness.Missing(t, "no receiver in another language to test with: %v", err)
+	install := exec.CommandContext(t.Context(), "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline")
+	install.Dir = r.dir
+	if said, err := install.CombinedOutput(); err != nil {
+		harness.Missing(t, "no receiver in another language to test with: npm ci: %v\n%s", err, said)
 	}
 	return r
 }
@@ -75,80 +53,36 @@ func needsNode(t testing.TB) *nodeReceiver {
 // start starts the receiver with its secrets, on the port that it had before.
 func (r *nodeReceiver) start(secrets ...string) {
 	r.t.Helper()
-	cmd := exec.Command("node", append([]string{"receiver.mjs", r.port}, secrets...)...)
-	cmd.Dir = r.dir
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	stdout, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		r.t.Fatalf("start the receiver: %v", err)
-	}
-	r.mu.Lock()
-	r.cmd = cmd
-	r.mu.Unlock()
-	r.t.Cleanup(func() { _ = cmd.Process.Kill() })
-	lines := bufio.NewScanner(stdout)
-	lines.Buffer(nil, 1<<20)
-	if !lines.Scan() {
-		_ = cmd.Wait()
-		r.t.Fatalf("the receiver did not start: %s", stderr.String())
-	}
-	var first nodeMessage
-	if err := json.Unmarshal(lines.Bytes(), &first); err != nil || first.Port == 0 {
-		r.t.Fatalf("the receiver said %q: %v", lines.Text(), err)
-	}
-	r.port = fmt.Sprint(first.Port)
-	go func() {
-		for lines.Scan() {
-			var m nodeMessage
-			if err := json.Unmarshal(lines.Bytes(), &m); err == nil {
-				r.mu.Lock()
-				r.got = append(r.got, m)
-				r.mu.Unlock()
-			}
-		}
-		_ = cmd.Wait()
-	}()
+	_, port, _ := strings.Cut(r.addr, ":")
+	r.program = harness.StartProgram(r.t, harness.ProgramOptions{
+		Bin: r.node, Args: append([]string{"receiver.mjs", port}, secrets...), Dir: r.dir, Ready: func() error { return r.behaves(`{}`) },
+	})
 }
 
 // kill ends the receiver as a crash would.
 func (r *nodeReceiver) kill() {
 	r.t.Helper()
-	if err := r.cmd.Process.Kill(); err != nil {
-		r.t.Fatal(err)
-	}
-	eventually(r.t, 10*time.Second, func() error {
-		if resp, err := http.Get(r.url()); err == nil {
-			_ = resp.Body.Close()
-			return fmt.Errorf("it still answers")
-		}
-		return nil
-	})
+	r.program.Signal(r.t, syscall.SIGKILL)
+	r.program.Wait(r.t, 10*time.Second)
 }
 
-func (r *nodeReceiver) url() string { return "http://127.0.0.1:" + r.port + "/" }
+func (r *nodeReceiver) url() string { return "http://" + r.addr + "/" }
 
 // behaves sets how the receiver answers from now on.
-func (r *nodeReceiver) behaves(how string) {
-	r.t.Helper()
-	resp, err := http.Post(r.url()+"behave", "application/json", strings.NewReader(how))
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusNoContent {
-		r.t.Fatalf("behave: %s", resp.Status)
-	}
+func (r *nodeReceiver) behaves(how string) error {
+	_, err := fetch(httpClient, http.MethodPost, r.url()+"behave", how, nil)
+	return err
 }
 
-// all are the requests so far.
-func (r *nodeReceiver) all() []nodeMessage {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Clone(r.got)
+// all are the requests so far. The log has those of earlier starts too.
+func (r *nodeReceiver) all() (requests []nodeMessage) {
+	for line := range strings.Lines(r.program.Log()) {
+		var m nodeMessage
+		if json.Unmarshal([]byte(line), &m) == nil && m.ID != "" {
+			requests = append(requests, m)
+		}
+	}
+	return requests
 }
 
 // accepted are the messages that were accepted, each id once.
@@ -223,13 +157,13 @@ func TestAReceiverInAnotherLanguageIsToldEverythingInOrder(t *testing.T) {
 	}
 	failedWith("connect")
 	r.start(first)
-	r.behaves(`{"status": 500}`)
+	must(t, r.behaves(`{"status": 500}`))
 	m.key("acme2", "trading") // a new key, whose first message need not wait for a retry
 	failedWith("status 500")
-	r.behaves(`{"slow": true}`)
+	must(t, r.behaves(`{"slow": true}`))
 	m.key("acme3", "trading")
 	failedWith("timeout")
-	r.behaves(`{}`)
+	must(t, r.behaves(`{}`))
 	// A message that has failed twice is tried again only in five minutes. Enabling the
 	// webhook again makes that happen at once.
 	m.must(http.MethodPatch, "webhooks/node", fields("enabled", false))
@@ -259,7 +193,7 @@ func TestAReceiverInAnotherLanguageIsToldEverythingInOrder(t *testing.T) {
 	m.write("webhooks/node", fields("secret", second))
 
 	// The receiver answers that it wants no more messages.
-	r.behaves(`{"status": 410}`)
+	must(t, r.behaves(`{"status": 410}`))
 	m.rotate("acme")
 	eventually(t, 30*time.Second, func() error {
 		if h := m.hookInfo("node"); h.Enabled || !strings.Contains(h.DisabledReason, "410 Gone") || h.Pending == 0 {
@@ -267,18 +201,19 @@ func TestAReceiverInAnotherLanguageIsToldEverythingInOrder(t *testing.T) {
 		}
 		return nil
 	})
-	r.behaves(`{}`)
+	must(t, r.behaves(`{}`))
 	m.must(http.MethodPatch, "webhooks/node", fields("enabled", true))
 	id := m.info("acme").KeyID
 	eventually(t, 30*time.Second, func() error { return sameAsHistory(m.history("acme"), byKey(r.accepted(), id)) })
 	if h := m.hookInfo("node"); !h.Enabled || h.DisabledReason != "" || h.Dropped != 0 || h.Failed != 0 {
 		t.Errorf("the webhook in the end: %+v", h)
 	}
-	for _, other := range r.all() {
+	all := r.all()
+	for _, other := range all {
 		if other.Refused {
 			continue
 		}
-		for _, same := range r.all() {
+		for _, same := range all {
 			if keyID, seq := same.of(); same.ID != other.ID && keyID != "test" {
 				if otherKey, otherSeq := other.of(); keyID == otherKey && seq == otherSeq {
 					t.Errorf("one event came as %s and as %s", same.ID, other.ID)

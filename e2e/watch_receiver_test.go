@@ -186,9 +186,7 @@ type hookInfo struct {
 func (m *mount) hookInfo(name string) hookInfo {
 	m.t.Helper()
 	info, err := convert[hookInfo](m.read("webhooks/" + name))
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	return info
 }
 
@@ -214,9 +212,7 @@ type rolloverInfo struct {
 func (m *mount) rollover(name string) rolloverInfo {
 	m.t.Helper()
 	info, err := convert[rolloverInfo](m.read("rollovers/" + name))
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	return info
 }
 
@@ -258,8 +254,6 @@ func (u useInfo) version(number int) versionUse { return u.Versions[strconv.Itoa
 func (m *mount) use(name string) useInfo {
 	m.t.Helper()
 	info, err := convert[useInfo](m.read("usage/" + name))
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	return info
 }

@@ -48,8 +48,7 @@ func TestUseIsCountedByVersionAndSourceAndOutlivesThePlugin(t *testing.T) {
 	counted("after a reload", 3, 1, 1, 1)
 
 	// Other verifiers report uses too.
-	srv.Policy(t, "verifier", policy(t, "verifier"))
-	verifier := m.as(newToken(t, srv, api.TokenCreateRequest{Policies: []string{"verifier"}, NoDefaultPolicy: true, TTL: "1h"}).ClientToken)
+	verifier := m.with(api.TokenCreateRequest{}, policy(t, "verifier"))
 	id := m.info("acme").KeyID
 	good := func(count int) map[string]any {
 		return fields("key_id", id, "version", 2, "source", "gateway", "count", count, "refused", 1, "last_used", time.Now().UTC().Format(time.RFC3339))

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -149,12 +148,7 @@ func TestAFilterThatMatchesNothingTellsNothing(t *testing.T) {
 	m.key("acme", "trading")
 	m.key("other", "other")
 	all.tellsHistoryOf(m, 20*time.Second, "acme", "other")
-	eventually(t, 10*time.Second, func() error {
-		if len(keyed.messages()) == 0 {
-			return fmt.Errorf("the webhook for acme was told nothing")
-		}
-		return nil
-	})
+	keyed.waitFor("key.created")
 	if got := nobody.messages(); len(got) != 0 || m.hookInfo("nobody").Pending != 0 {
 		t.Errorf("a filter that matches nothing let %d messages through", len(got))
 	}

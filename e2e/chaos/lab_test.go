@@ -59,9 +59,7 @@ func newLab(t *testing.T) *lab {
 			l.known.Wait() // dial records it just after it has connected
 		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l.p = p
 	for node := range 3 {
 		api, cluster := startEcho(t, harness.FreeAddr(t)), startEcho(t, harness.FreeAddr(t))
@@ -73,9 +71,7 @@ func newLab(t *testing.T) *lab {
 		l.nodes, l.where = append(l.nodes, api, cluster), append(l.where, frontAPI, frontCluster)
 	}
 	listener, addr, err := p.listen()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l.out = &echo{}
 	l.out.serve(listener)
 	t.Cleanup(l.out.stop)
@@ -111,9 +107,7 @@ func (l *lab) dial(as, node, link int) *net.TCPConn {
 func startEcho(t testing.TB, addr string) *echo {
 	t.Helper()
 	l, err := net.Listen("tcp4", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	e := &echo{}
 	e.serve(l)
 	t.Cleanup(e.stop)
@@ -206,7 +200,7 @@ func hangsUp(t *testing.T, addr string) {
 }
 
 // must fails the test on an error.
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
