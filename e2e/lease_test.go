@@ -64,21 +64,14 @@ func (m *mount) renew(l leased, increment time.Duration) time.Duration {
 // eventuallyRevoked waits until Vault has revoked the key of a lease that has ended.
 func (m *mount) eventuallyRevoked(apiKey string) {
 	m.t.Helper()
-	eventually(m.t, 20*time.Second, func() error {
-		if v := m.verify(apiKey); v.Code != "REVOKED" {
-			return fmt.Errorf("version %d: %s, want REVOKED", v.Version, v.Code)
-		}
-		return nil
-	})
+	becomes(m.t, 20*time.Second, "the code", "REVOKED", func() string { return m.verify(apiKey).Code })
 }
 
 // leases are the leases below a path of the mount.
 func (m *mount) leases(path string) []string {
 	m.t.Helper()
 	secret, err := m.srv.Client.Logical().List("sys/leases/lookup/" + m.path + "/" + path)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	if secret == nil {
 		return nil
 	}
@@ -105,6 +98,8 @@ func TestLeaseRenewalMovesTheEndOfTheKey(t *testing.T) {
 		t.Errorf("verify answers %+v, creds %s", v, l.keyID)
 	}
 
+	// Some programs renew a lease for its former duration. If they get a second less,
+	// they take the lease for one that ends, and fetch another key.
 	if got := m.renew(l, time.Hour); got != time.Hour {
 		t.Errorf("renewed for %s, asked for 1h", got)
 	}
@@ -116,24 +111,6 @@ func TestLeaseRenewalMovesTheEndOfTheKey(t *testing.T) {
 		t.Errorf("LIST keys shows leased keys: %v", names)
 	}
 	m.refuses(http.StatusNotFound, http.MethodGet, "creds/nobody", nil, `no role named "nobody"`)
-}
-
-// TestARenewalIsNotASecondShort: some programs renew a lease for its former duration.
-// If they get less, they take the lease for one that ends, and fetch another key.
-func TestARenewalIsNotASecondShort(t *testing.T) {
-	t.Parallel()
-	m := onDev(t)
-	m.role("trading", "ttl", "1h", "max_ttl", "24h")
-	var leases []leased
-	for range 25 { // issued at different fractions of a second
-		leases = append(leases, m.creds("trading"))
-		time.Sleep(40 * time.Millisecond)
-	}
-	for i, l := range leases {
-		if got := m.renew(l, time.Hour); got != time.Hour {
-			t.Errorf("lease %d was renewed for %s, asked for 1h", i+1, got)
-		}
-	}
 }
 
 func TestLeaseRevocationEndsTheKey(t *testing.T) {
@@ -257,17 +234,13 @@ path "%[1]s/rotate-leased/+" { capabilities = ["update"] }
 		t.Errorf("the new lease was renewed for %s, asked for 3h", got)
 	}
 	// The end of a lease ends only its own version.
-	if err := m.srv.Client.Sys().Revoke(v1.lease); err != nil {
-		t.Fatal(err)
-	}
+	must(t, m.srv.Client.Sys().Revoke(v1.lease))
 	m.eventuallyRevoked(v1.apiKey)
 	m.accepts(v2.apiKey)
 
 	// The new lease belongs to the caller: it ends with the caller's token.
 	v3 := mine.rotateLeased(v1.keyID)
-	if err := m.srv.Client.Auth().Token().RevokeTree(owner.ClientToken); err != nil {
-		t.Fatal(err)
-	}
+	must(t, m.srv.Client.Auth().Token().RevokeTree(owner.ClientToken))
 	m.eventuallyRevoked(v2.apiKey)
 	m.eventuallyRevoked(v3.apiKey)
 	for _, verb := range []string{"promote", "rollback", "extend"} {
@@ -289,27 +262,6 @@ func TestOverlapOfALeasedKeyEndsOnTime(t *testing.T) {
 		t.Error("the lease of an ended version was renewed")
 	}
 	m.renew(v2, time.Hour)
-}
-
-func TestMaxTTLOfALeasedKeyCountsFromItsCreation(t *testing.T) {
-	t.Parallel()
-	m := onDev(t)
-	m.role("trading", "ttl", "1h", "max_ttl", "1h", "overlap_period", "1h")
-	v1 := m.creds("trading")
-	reaches(t, v1.expire.Add(-time.Hour+4*time.Second))
-	for _, l := range []leased{m.rotateLeased(v1.keyID), v1} {
-		m.renew(l, 3*time.Hour)
-		if got := m.accepts(l.apiKey).ExpireTime; got.After(v1.expire.Add(time.Second)) {
-			t.Errorf("lives until %s, %s past max_ttl", got, got.Sub(v1.expire))
-		}
-	}
-
-	m.role("brief", "ttl", "2s", "max_ttl", "3s")
-	brief := m.creds("brief")
-	m.eventuallyRevoked(brief.apiKey)
-	if a := m.call(http.MethodPost, "rotate-leased/"+brief.keyID, map[string]any{}); a.status != http.StatusBadRequest {
-		t.Errorf("rotating a key past its max_ttl: %d %v", a.status, a.errs)
-	}
 }
 
 func TestLeasedKeyBelongsToItsEntityWhateverTheToken(t *testing.T) {

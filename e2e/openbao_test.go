@@ -53,21 +53,17 @@ func (m *mount) refusedFirst(path string, body any) string {
 	raw, ok := body.(string)
 	if !ok && body != nil {
 		encoded, err := json.Marshal(body)
-		if err != nil {
-			m.t.Fatal(err)
-		}
+		must(m.t, err)
 		raw = string(encoded)
 	}
 	path, _, _ = strings.Cut(path, "?")
 	plain, err := url.PathUnescape(path)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	return harness.RefusedByOpenBao(plain, []byte(raw), harness.OpenBaoStrings)
 }
 
 // TestBatchesOnOpenBao sends batches of the largest size that the documentation names,
-// and then one item more.
+// and then one item more. TestImportOfABatch has the largest import.
 func TestBatchesOnOpenBao(t *testing.T) {
 	t.Parallel()
 	m := onOpenBao(t)
@@ -77,17 +73,10 @@ func TestBatchesOnOpenBao(t *testing.T) {
 		return fields("batch_input", slices.Repeat([]any{fields("api_key", apiKey)}, n))
 	}
 	imports := func(n int) map[string]any {
-		items := make([]any, n)
-		for i := range items {
-			items[i] = fields("name", fmt.Sprintf("client-%d", i), "role", "partner", "import_key", legacyToken())
-		}
-		return fields("batch_input", items)
+		return fields("batch_input", slices.Repeat([]any{fields("name", "x", "role", "partner", "import_key", legacyToken())}, n))
 	}
 	if got, _ := m.write("verify", verifications(openBaoVerifications))["batch_results"].([]any); len(got) != openBaoVerifications {
 		t.Errorf("%d verdicts", len(got))
-	}
-	if got := m.write("import", imports(openBaoImports)); got["imported"] != float64(openBaoImports) {
-		t.Errorf("imported %v", got["imported"])
 	}
 	const many = "maximum number of strings"
 	for path, body := range map[string]any{"verify": verifications(openBaoVerifications + 1), "import": imports(openBaoImports + 1)} {
@@ -123,12 +112,7 @@ func TestVerifiersLoseNoReportsOnOpenBao(t *testing.T) {
 	if r, err := v.Verify(t.Context(), tokens[0], verifier.Check{Scopes: []string{"write"}}); r.Verdict != verifier.Refused {
 		t.Errorf("%s, %v", r.Verdict, err)
 	}
-	eventually(t, 60*time.Second, func() error {
-		if h := v.Health(); h.UnreportedUses > 0 {
-			return fmt.Errorf("%d uses are unreported", h.UnreportedUses)
-		}
-		return nil
-	})
+	becomes(t, 60*time.Second, "the count of unreported uses", 0, func() int { return int(v.Health().UnreportedUses) })
 	if h, s := v.Health(), v.Stats(); h.LostUses != 0 || s.ReportFailures != 0 || s.Reports < 3 {
 		t.Errorf("%d uses are lost, and %d reports failed of %d", h.LostUses, s.ReportFailures, s.Reports)
 	}

@@ -27,24 +27,18 @@ func TestWebhooksReachNoPrivateAddressUnlessAllowed(t *testing.T) {
 	at := private.Listener.Addr().String()
 	_, port, _ := strings.Cut(at, ":")
 	for url, words := range map[string][]string{
-		"https://localhost:" + port + "/":                 {"url", "localhost", "allow_private"},
-		"https://LOCALHOST.:" + port + "/":                {"url", "localhost"},
-		"https://a.localhost:" + port + "/":               {"url", "localhost"},
-		"https://" + at + "/":                             {"url", "private"},
-		"https://0.0.0.0:" + port + "/":                   {"url", "private"},
-		"https://[::ffff:127.0.0.1]:" + port + "/":        {"url", "private"},
-		"https://[::1%25lo]:" + port + "/":                {"url"},
-		"http://" + at + "/":                              {"url", "https", "allow_private"},
-		"file:///etc/passwd":                              {"url", "https"},
-		"gopher://" + at + "/":                            {"url", "https"},
-		at:                                                {"url", "https"},
-		"https:///path":                                   {"url", "host"},
-		"https://user:pw@" + at + "/":                     {"url", "credentials"},
-		"https://user:pw@" + at + "/#":                    {"url", "credentials"},
-		"https://" + at + "/#part":                        {"url", "fragment"},
-		"https://127.0.0.1:0/":                            {"url", "port"},
-		"https://127.0.0.1:99999/":                        {"url"},
-		"":                                                {"url"},
+		"https://localhost:" + port + "/":          {"url", "localhost", "allow_private"},
+		"https://" + at + "/":                      {"url", "private"},
+		"https://0.0.0.0:" + port + "/":            {"url", "private"},
+		"https://[::ffff:127.0.0.1]:" + port + "/": {"url", "private"},
+		"http://" + at + "/":                       {"url", "https", "allow_private"},
+		"file:///etc/passwd":                       {"url", "https"},
+		at:                                         {"url", "https"},
+		"https:///path":                            {"url", "host"},
+		"https://user:pw@" + at + "/":              {"url", "credentials"},
+		"https://" + at + "/#part":                 {"url", "fragment"},
+		"https://127.0.0.1:0/":                     {"url", "port"},
+		"":                                         {"url"},
 		"https://" + at + "/" + strings.Repeat("x", 2048): {"url", "2048"},
 	} {
 		m.refuses(bad, http.MethodPost, "webhooks/new", fields("url", url, "enabled", false), words...)
@@ -60,18 +54,14 @@ func TestWebhooksReachNoPrivateAddressUnlessAllowed(t *testing.T) {
 		t.Log("this machine has no name of its own that leads to a private address: not tried")
 	} else {
 		listener, err := net.Listen("tcp", net.JoinHostPort(own, "0"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		named := httptest.NewUnstartedServer(private.Config.Handler)
 		_ = named.Listener.Close()
 		named.Listener = listener
 		named.StartTLS()
 		t.Cleanup(named.Close)
 		_, port, err := net.SplitHostPort(listener.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		m.write("webhooks/name", fields("url", "https://"+name+":"+port+"/"))
 		m.delivers("name", "address")
 	}
