@@ -47,6 +47,14 @@ const (
 	leastOfUncounted = 0.9
 )
 
+// must ends the benchmark on an error.
+func must(b *testing.B, err error) {
+	b.Helper()
+	if err != nil {
+		b.Fatal(err)
+	}
+}
+
 // target is a dev server with the engine and its keys.
 type target struct {
 	srv         *harness.Server
@@ -83,9 +91,7 @@ func (t *target) mount(b *testing.B, path, name string, tags ...string) {
 		b.Fatalf("build the plugin: %v\n%s", err, out)
 	}
 	content, err := os.ReadFile(bin)
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	sum := sha256.Sum256(content)
 	t.srv.RegisterPlugin(b, name, "", bin, hex.EncodeToString(sum[:]))
 	t.srv.EnableEngine(b, path, name)
@@ -100,9 +106,7 @@ func (t *target) makeKeys(b *testing.B, path string, from, to int) []string {
 	var keys []string
 	for i := from; i < to; i++ {
 		made, err := t.srv.Client.Logical().Write(fmt.Sprintf("%s/keys/client-%d", path, i), map[string]any{"role": "partner"})
-		if err != nil {
-			b.Fatal(err)
-		}
+		must(b, err)
 		key, ok := made.Data["api_key"].(string)
 		if !ok {
 			b.Fatal("a new key without api_key")
@@ -127,9 +131,7 @@ type load struct {
 func body(b *testing.B, v any) []byte {
 	b.Helper()
 	text, err := json.Marshal(v)
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	return text
 }
 
@@ -273,9 +275,7 @@ func BenchmarkVerifyAgainstUncounted(b *testing.B) {
 		t.single(b, "apikeys/verify", `"valid":true`, 400), singleOf(b, uncounted, "uncounted/verify", `"valid":true`, 400), leastOfUncounted)
 	for path, counts := range map[string]bool{"apikeys": true, "uncounted": false} {
 		use, err := t.srv.Client.Logical().Read(path + "/usage/client-0")
-		if err != nil {
-			b.Fatal(err)
-		}
+		must(b, err)
 		if versions, _ := use.Data["versions"].(map[string]any); (len(versions) > 0) != counts {
 			b.Errorf("%s counts the use of %d versions", path, len(versions))
 		}

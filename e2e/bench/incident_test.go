@@ -66,9 +66,7 @@ func (t *target) replace(b *testing.B, round int) time.Duration {
 	for ; err == nil && made.Data["finished_time"] == nil; made, err = t.srv.Client.Logical().Read(path) {
 		time.Sleep(50 * time.Millisecond)
 	}
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	if done := fmt.Sprint(made.Data["done"]); done != fmt.Sprint(leaked) {
 		b.Fatalf("the incident has done %s keys of %d", done, leaked)
 	}
@@ -79,9 +77,7 @@ func (t *target) replace(b *testing.B, round int) time.Duration {
 func (t *target) written(b *testing.B) float64 {
 	b.Helper()
 	got, err := t.srv.Client.Logical().Read("apikeys/writes")
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	return numberOf(b, got.Data["writes"])
 }
 
@@ -106,9 +102,7 @@ func BenchmarkIncidentAgainstPlainWrites(b *testing.B) {
 		took := t.replace(b, round)
 		writes := t.written(b) - before
 		plain, err := t.srv.Client.Logical().Write("apikeys/writes", map[string]any{"count": int(writes)})
-		if err != nil {
-			b.Fatal(err)
-		}
+		must(b, err)
 		ratios = append(ratios, numberOf(b, plain.Data["seconds"])/took.Seconds())
 		b.Logf("round %d: %.0f writes for %d keys in %s, and as many in a loop in %v s", round+1, writes, leaked, took, plain.Data["seconds"])
 	}

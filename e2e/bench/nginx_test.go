@@ -127,14 +127,10 @@ func (n *atNginx) revoke(b *testing.B) {
 	b.Helper()
 	ask := func() int {
 		r, err := http.NewRequestWithContext(b.Context(), http.MethodGet, "http://"+n.addr[byCache]+"/v1/orders/17", http.NoBody)
-		if err != nil {
-			b.Fatal(err)
-		}
+		must(b, err)
 		r.Header.Set("X-API-Key", n.target.keys[0])
 		answer, err := n.client.Do(r)
-		if err != nil {
-			b.Fatal(err)
-		}
+		must(b, err)
 		_ = answer.Body.Close()
 		if answer.StatusCode == http.StatusOK {
 			n.accepted++
@@ -229,9 +225,7 @@ route "orders" {
 
 	servers := n.server(b, alone, "server { listen LISTEN; location / { proxy_pass http://api; proxy_http_version 1.1; proxy_set_header Connection \"\"; } }")
 	docs, err := os.ReadFile("../../docs/how-to/gateway/nginx.conf")
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	for i, s := range []struct{ name, auth string }{{bySocket, socket}, {byTCP, gateway}, {withBare, bare}} {
 		servers += n.server(b, s.name, strings.NewReplacer("127.0.0.1:8000", "LISTEN", "127.0.0.1:9180", s.auth, "127.0.0.1:8080", upstream,
 			"apikeys_", fmt.Sprintf("apikeys%d_", i), "upstream api ", fmt.Sprintf("upstream api%d ", i), "http://api;", fmt.Sprintf("http://api%d;", i)).Replace(string(docs)))
@@ -239,9 +233,7 @@ route "orders" {
 	modules, lua := n.luaAndRedis(b, t.keys)
 	if lua != "" {
 		script, err := filepath.Abs("../../docs/how-to/gateway/nginx-cache.lua")
-		if err != nil {
-			b.Fatal(err)
-		}
+		must(b, err)
 		lua += n.server(b, byCache, strings.NewReplacer("#cache ", "", "/etc/nginx/nginx-cache.lua", script,
 			"127.0.0.1:8000", "LISTEN", "127.0.0.1:9180", socket, "127.0.0.1:8080", upstream, "upstream api ", "upstream cached ", "http://api;", "http://cached;").Replace(string(docs)))
 	}
@@ -297,9 +289,7 @@ func (n *atNginx) luaAndRedis(b *testing.B, keys []string) (modules, server stri
 		b.Fatalf("fill Redis: %v\n%.300s", err, out)
 	}
 	conf, err := os.ReadFile("nginx/lua_redis.conf")
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	return "load_module /usr/lib/nginx/modules/ndk_http_module.so;\nload_module " + luaModule + ";",
 		n.server(b, byLua, strings.ReplaceAll(string(conf), "REDIS", socket))
 }
@@ -307,9 +297,7 @@ func (n *atNginx) luaAndRedis(b *testing.B, keys []string) (modules, server stri
 func (n *atNginx) write(b *testing.B, name, content string) string {
 	b.Helper()
 	path := filepath.Join(n.dir, name)
-	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-		b.Fatal(err)
-	}
+	must(b, os.WriteFile(path, []byte(content), 0o600))
 	return path
 }
 
@@ -329,13 +317,9 @@ func (n *atNginx) load(b *testing.B, setup string) float64 {
 		var all strings.Builder
 		for range unknownKeys {
 			id, err := token.NewID(rand.Reader)
-			if err != nil {
-				b.Fatal(err)
-			}
+			must(b, err)
 			key, err := token.New(rand.Reader, token.Format{Prefix: "tm_live"}, id)
-			if err != nil {
-				b.Fatal(err)
-			}
+			must(b, err)
 			_, _ = all.WriteString(key + "\n")
 		}
 		unknown = n.write(b, "unknown", all.String())
