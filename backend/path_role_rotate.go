@@ -13,6 +13,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/jobs"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 const roleRotatePattern = "roles/(?P<role>.+)/rotate"
@@ -208,9 +209,9 @@ func (c *call) changingKeys(ctx context.Context, roleName string) (string, error
 	case n == 0:
 		return "", nil
 	case len(ids) > maxConcerned:
-		return "at least " + keyCount(n), nil
+		return "at least " + phrase.Plural(n, "key"), nil
 	}
-	return keyCount(n), nil
+	return phrase.Plural(n, "key"), nil
 }
 
 func (b *Backend) readRoleRotation(ctx context.Context, c *call) (*logical.Response, error) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 func (b *Backend) deleteRole(ctx context.Context, c *call) (*logical.Response, error) {
@@ -49,16 +50,9 @@ type members struct {
 	more bool
 }
 
-func keyCount(n int) string {
-	if n == 1 {
-		return "1 key"
-	}
-	return fmt.Sprintf("%d keys", n)
-}
-
 // count returns a text like "1 key" or "at least 1000 keys (998 named and 2 leased)".
 func (m *members) count() string {
-	text := keyCount(m.named + m.leased)
+	text := phrase.Plural(m.named+m.leased, "key")
 	if m.more {
 		text = "at least " + text
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
 // maxConcerned bounds how many keys of a role are read to say how many a change of the role
@@ -140,11 +141,11 @@ func (c *call) concerned(ctx context.Context, roleName string, is func(*keyring.
 	case !more && n == 0:
 		return "", nil
 	case !more:
-		return keyCount(n), nil
+		return phrase.Plural(n, "key"), nil
 	case n == len(ids):
-		return "more than " + keyCount(n), nil
+		return "more than " + phrase.Plural(n, "key"), nil
 	case n > 0:
-		return "at least " + keyCount(n), nil
+		return "at least " + phrase.Plural(n, "key"), nil
 	}
 	return "an unknown number of keys", nil // all that were looked at are leased ones that have ended
 }

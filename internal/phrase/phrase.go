@@ -9,7 +9,7 @@ import (
 )
 
 // Plural returns a number with its noun: 1 key, 2 keys.
-func Plural(n int, noun string) string {
+func Plural[N int | uint64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
@@ -290,14 +291,6 @@ func (j *judge) status() Status {
 	return AtRisk
 }
 
-// inWords returns a number of uses in words.
-func inWords(n uint64) string {
-	if n == 1 {
-		return "1 use"
-	}
-	return fmt.Sprintf("%d uses", n)
-}
-
 func (j *judge) describe() {
 	say := func(format string, args ...any) {
 		j.report.Evidence = append(j.report.Evidence, fmt.Sprintf(format, args...))
@@ -315,9 +308,9 @@ func (j *judge) describe() {
 	case j.oldRecent+j.newRecent == 0:
 		say("no use of either version in the last %s", recently)
 	case between:
-		say("in the last %s version %d had %s and newer ones had %d", recently, j.r.From, inWords(j.oldRecent), j.newRecent)
+		say("in the last %s version %d had %s and newer ones had %d", recently, j.r.From, phrase.Plural(j.oldRecent, "use"), j.newRecent)
 	default:
-		say("in the last %s version %d had %s and version %d had %d", recently, j.r.From, inWords(j.oldRecent), j.r.To, j.newRecent)
+		say("in the last %s version %d had %s and version %d had %d", recently, j.r.From, phrase.Plural(j.oldRecent, "use"), j.r.To, j.newRecent)
 	}
 	if j.r.KnownSince.After(j.r.Promoted) {
 		say("use is known in full only since %s", clock.Stamp(j.r.KnownSince))

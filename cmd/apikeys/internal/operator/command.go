@@ -84,7 +84,7 @@ func (s *session) advisor() *advice.Advisor {
 }
 
 // plural returns a number with its noun.
-var plural = phrase.Plural
+var plural = phrase.Plural[int]
 
 // usageError means that the command was typed wrongly.
 type usageError struct{ text string }
