@@ -329,7 +329,9 @@ func TestALeaderWithoutThePluginNeedsMoreThanAReload(t *testing.T) {
 func TestTheInstallerCanRemoveAll(t *testing.T) {
 	t.Parallel()
 	srv := ownRaft(t)
-	enable(t, srv, "apikeys")
+	m := enable(t, srv, "apikeys")
+	m.role("trading")
+	m.key("acme", "trading")
 	for name, file := range map[string]string{
 		"installer": "installer", "operator": "operator", "api": "api-server", "rotator": "rotator", "viewer": "viewer", "verifier": "verifier", "acme": "client",
 	} {
@@ -339,7 +341,7 @@ func TestTheInstallerCanRemoveAll(t *testing.T) {
 	_, removal, _ := strings.Cut(page, "\n## Uninstall\n")
 	_, removal, _ = strings.Cut(removal, "```shell\n")
 	removal, _, _ = strings.Cut(removal, "```")
-	const versions = "v0.2.0 v0.3.0"
+	const versions = "v0.3.0-dev v0.3.0-dev.2"
 	if !strings.Contains(removal, versions) {
 		t.Fatalf("these commands are not the removal:\n%s", removal)
 	}
