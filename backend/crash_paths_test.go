@@ -3,7 +3,6 @@
 package backend
 
 import (
-	"fmt"
 	"maps"
 	"os"
 	"slices"
@@ -63,23 +62,19 @@ func TestEveryCrashAtTheRoutes(t *testing.T) {
 			base.acmeID = base.keyID("acme")
 			base.tokens = slices.Sorted(maps.Keys(base.secrets))
 			allowed, last := commitsOf(t, base, sc)
-			for _, mode := range cutModes() {
-				for n, reached := 1, true; reached; n++ {
-					t.Run(fmt.Sprintf("operation %d, lost %v, applied %v", n, mode.Rest, mode.Applied), func(t *testing.T) {
-						w := base.branch(t)
-						fault := mode
-						fault.At, fault.Only = n, w.matters
-						w.faulty.Inject(fault)
-						status := sc.do(w)
-						w.oneTell()
-						reached = w.faulty.Failed() > 0
-						w.faulty.Heal()
-						if status >= 400 && status < 500 {
-							t.Fatalf("a failure of storage is answered with status %d", status)
-						}
-						w.recovered(sc, mode.Rest, status < 300, allowed, last)
-					})
-				}
+			for fault := range storetest.AtEach(cutModes()...) {
+				t.Run(fault.String(), func(t *testing.T) {
+					w := base.branch(t)
+					fault.Only = w.matters
+					w.faulty.Inject(fault)
+					status := sc.do(w)
+					w.oneTell()
+					w.faulty.Heal()
+					if status >= 400 && status < 500 {
+						t.Fatalf("a failure of storage is answered with status %d", status)
+					}
+					w.recovered(sc, fault.Rest, status < 300, allowed, last)
+				})
 			}
 		})
 	}

@@ -32,54 +32,49 @@ func (w *cutWorld) mountKeys() string {
 // repeated.
 func TestEveryCrashOfTheFirstStart(t *testing.T) {
 	t.Parallel()
-	for _, mode := range cutModes() {
-		for n, reached := 1, true; reached; n++ {
-			t.Run(fmt.Sprintf("operation %d, lost %v, applied %v", n, mode.Rest, mode.Applied), func(t *testing.T) {
-				memory := storetest.NewMemory()
-				w := &cutWorld{faulty: storetest.NewFaulty(memory)}
-				fault := mode
-				fault.At = n
-				w.faulty.Inject(fault)
-				w.mount = newIdleMount(t, memory, w.faulty, clock.NewManual(epoch))
-				if w.initialize() != nil {
-					_ = w.initialize() // as the first request does
+	for fault := range storetest.AtEach(cutModes()...) {
+		t.Run(fault.String(), func(t *testing.T) {
+			memory := storetest.NewMemory()
+			w := &cutWorld{faulty: storetest.NewFaulty(memory)}
+			w.faulty.Inject(fault)
+			w.mount = newIdleMount(t, memory, w.faulty, clock.NewManual(epoch))
+			if w.initialize() != nil {
+				_ = w.initialize() // as the first request does
+			}
+			first := posts(
+				// This webhook gets all events. It is disabled, so they stay in its
+				// outbox.
+				post("webhooks/log", object{"url": "https://example.com/", "enabled": false}), post("roles/r", object{"overlap_period": "1h"}),
+				post("keys/acme", object{fieldRole: "r"}), post("keys/brought", object{fieldRole: "r", fieldImportKey: cutImport}),
+			)
+			began := first(w)
+			w.faulty.Heal()
+			keys := w.mountKeys()
+			if fault.Rest {
+				w.restart()
+			}
+			if began >= 400 && began < 500 {
+				t.Errorf("a failure of storage is answered with status %d", began)
+			}
+			for presented := range w.secrets {
+				if code := w.code(presented); code != "VALID" && (presented != cutImport || began < 300) {
+					t.Errorf("a token that was answered is %s", code)
 				}
-				first := posts(
-					// This webhook gets all events. It is disabled, so they stay in its
-					// outbox.
-					post("webhooks/log", object{"url": "https://example.com/", "enabled": false}), post("roles/r", object{"overlap_period": "1h"}),
-					post("keys/acme", object{fieldRole: "r"}), post("keys/brought", object{fieldRole: "r", fieldImportKey: cutImport}),
-				)
-				began := first(w)
-				reached = w.faulty.Failed() > 0
-				w.faulty.Heal()
-				keys := w.mountKeys()
-				if mode.Rest {
-					w.restart()
-				}
-				if began >= 400 && began < 500 {
-					t.Errorf("a failure of storage is answered with status %d", began)
-				}
-				for presented := range w.secrets {
-					if code := w.code(presented); code != "VALID" && (presented != cutImport || began < 300) {
-						t.Errorf("a token that was answered is %s", code)
-					}
-				}
-				if again := first(w); again >= 300 {
-					t.Fatalf("repeated, it answers %d", again)
-				}
-				for range 3 {
-					w.clock.Advance(time.Minute)
-					w.settled()
-					w.rules(cut{})
-				}
-				w.atTheEnd()
-				if now := w.another().mountKeys(); keys != "" && now != keys {
-					t.Error("the keys of the mount were replaced")
-				}
-				w.another().rules(cut{})
-			})
-		}
+			}
+			if again := first(w); again >= 300 {
+				t.Fatalf("repeated, it answers %d", again)
+			}
+			for range 3 {
+				w.clock.Advance(time.Minute)
+				w.settled()
+				w.rules(cut{})
+			}
+			w.atTheEnd()
+			if now := w.another().mountKeys(); keys != "" && now != keys {
+				t.Error("the keys of the mount were replaced")
+			}
+			w.another().rules(cut{})
+		})
 	}
 }
 
@@ -88,49 +83,45 @@ func TestEveryCrashOfTheFirstStart(t *testing.T) {
 // on.
 func TestEveryCrashOfACleanup(t *testing.T) {
 	t.Parallel()
-	for _, mode := range cutModes() {
-		for n, reached := 1, true; reached; n++ {
-			t.Run(fmt.Sprintf("operation %d, lost %v, applied %v", n, mode.Rest, mode.Applied), func(t *testing.T) {
-				memory := storetest.NewMemory()
-				w := &cutWorld{faulty: storetest.NewFaulty(memory)}
-				w.mount = newMountOn(t, memory, w.faulty, clock.NewManual(epoch))
-				w.still()
-				w.write("webhooks/log", object{"url": "https://example.com/", "enabled": false})
-				w.role(nil)
-				token := w.key("acme", nil)
-				w.tell()
-				const before, after = 3, 2
-				for range before {
-					w.wantCodes("VALID", token)
-				}
-				fault := mode
-				fault.At = n
-				w.faulty.Inject(fault)
-				w.Cleanup(t.Context())
-				reached = w.faulty.Failed() > 0
-				w.faulty.Heal()
-				w.restart()
-				stored := w.uses("acme")
-				if stored > before || !reached && stored != before {
-					t.Errorf("%d uses are stored of %d", stored, before)
-				}
-				for range after {
-					w.wantCodes("VALID", token)
-				}
-				w.clock.Advance(time.Minute)
-				w.settled()
-				if told := w.tells("acme", keyring.EventVersionFirstUsed); told != 1 {
-					t.Errorf("its first use is told %d times", told)
-				}
-				// A note of a first use does not count as a use.
-				if got := w.another().uses("acme"); got > stored+after || got < max(stored, after) || !reached && got != before+after {
-					t.Errorf("of %d stored uses and %d more there are %d", stored, after, got)
-				}
-				w.rules(cut{})
-				w.settled()
-				w.atTheEnd()
-			})
-		}
+	for fault := range storetest.AtEach(cutModes()...) {
+		t.Run(fault.String(), func(t *testing.T) {
+			memory := storetest.NewMemory()
+			w := &cutWorld{faulty: storetest.NewFaulty(memory)}
+			w.mount = newMountOn(t, memory, w.faulty, clock.NewManual(epoch))
+			w.still()
+			w.write("webhooks/log", object{"url": "https://example.com/", "enabled": false})
+			w.role(nil)
+			token := w.key("acme", nil)
+			w.tell()
+			const before, after = 3, 2
+			for range before {
+				w.wantCodes("VALID", token)
+			}
+			w.faulty.Inject(fault)
+			w.Cleanup(t.Context())
+			reached := w.faulty.Failed() > 0
+			w.faulty.Heal()
+			w.restart()
+			stored := w.uses("acme")
+			if stored > before || !reached && stored != before {
+				t.Errorf("%d uses are stored of %d", stored, before)
+			}
+			for range after {
+				w.wantCodes("VALID", token)
+			}
+			w.clock.Advance(time.Minute)
+			w.settled()
+			if told := w.tells("acme", keyring.EventVersionFirstUsed); told != 1 {
+				t.Errorf("its first use is told %d times", told)
+			}
+			// A note of a first use does not count as a use.
+			if got := w.another().uses("acme"); got > stored+after || got < max(stored, after) || !reached && got != before+after {
+				t.Errorf("of %d stored uses and %d more there are %d", stored, after, got)
+			}
+			w.rules(cut{})
+			w.settled()
+			w.atTheEnd()
+		})
 	}
 }
 
