@@ -466,24 +466,34 @@ func TestAFileOfAnotherMountCountsAsNone(t *testing.T) {
 	})
 }
 
-// TestTheShorterMaxStaleCounts checks the one in the file against the one configured.
+// TestTheShorterMaxStaleCounts restarts a verifier twice during an outage of Vault. The shortest MaxStale
+// counts from the last answer, however long the first process has gone on, and however old its file is.
 func TestTheShorterMaxStaleCounts(t *testing.T) {
-	for name, minutes := range map[string][2]time.Duration{"the file's": {2, 8}, "the new one": {8, 2}} {
-		inBubbleNamed(t, name, func(t *testing.T) {
-			e, m := newEngine(), newMachine(t)
-			_, apiKey := e.key(t)
-			v := m.start(e, func(c *verifier.Config) { c.MaxStale = minutes[0] * time.Minute })
-			v.accepts(apiKey)
-			time.Sleep(5 * time.Second)
-			e.setDown(true)
-			v.stop()
-			m.start(e, func(c *verifier.Config) { c.MaxStale = minutes[1] * time.Minute }).stop()
-			v = m.start(e, func(c *verifier.Config) { c.MaxStale = minutes[0] * time.Minute })
-			time.Sleep(2*time.Minute - 3*time.Second)
-			v.accepts(apiKey)
-			time.Sleep(3 * time.Second)
-			v.unavailable(apiKey)
-		})
+	const short, long = 2 * time.Minute, 8 * time.Minute
+	for _, stale := range [][2]time.Duration{{short, long}, {short, short}, {long, short}} {
+		for _, waits := range [][2]time.Duration{{0, 0}, {time.Minute, 0}, {0, time.Minute}, {short / 3, short / 3}, {short, 0}, {0, short}} {
+			inBubbleNamed(t, fmt.Sprint(stale, waits), func(t *testing.T) {
+				e, m := newEngine(), newMachine(t)
+				_, apiKey := e.key(t)
+				v := m.start(e, func(c *verifier.Config) { c.MaxStale = stale[0] })
+				v.accepts(apiKey)
+				time.Sleep(5 * time.Second)
+				e.setDown(true)
+				end := time.Now().Add(short)
+				time.Sleep(waits[0])
+				v.stop()
+				time.Sleep(waits[1])
+				v = m.start(e, func(c *verifier.Config) { c.MaxStale = stale[1] })
+				if time.Now().Before(end) {
+					v.stop()
+					v = m.start(e, func(c *verifier.Config) { c.MaxStale = stale[0] })
+					time.Sleep(time.Until(end) - 3*time.Second)
+					v.accepts(apiKey)
+				}
+				time.Sleep(time.Until(end))
+				v.unavailable(apiKey)
+			})
+		}
 	}
 }
 

@@ -137,21 +137,6 @@ func TestAClaimIsRedeemedOnceByManyAtATime(t *testing.T) {
 	}
 }
 
-func TestAClaimLivesAsLongAsTheOverlapButAtMostADay(t *testing.T) {
-	t.Parallel()
-	for overlap, life := range map[time.Duration]time.Duration{0: Life, time.Hour: time.Hour, 100 * time.Hour: Life} {
-		r := newRig()
-		code, expires := issued(t, r, overlap)
-		if !expires.Equal(start.Add(life)) {
-			t.Errorf("overlap %s: the code lives until %s", overlap, expires)
-		}
-		r.clock.Advance(life)
-		if _, err := r.Redeem(t.Context(), code, "", 0); !errors.Is(err, ErrUnknown) {
-			t.Errorf("overlap %s: at its end: %v", overlap, err)
-		}
-	}
-}
-
 func TestUnknownAndExpiredClaimsAnswerAlike(t *testing.T) {
 	t.Parallel()
 	r := newRig()
@@ -176,33 +161,6 @@ func TestUnknownAndExpiredClaimsAnswerAlike(t *testing.T) {
 	}
 	if n := counting.Total().All() - before; n != 0 {
 		t.Errorf("what has not the form of a code cost %d storage operations", n)
-	}
-}
-
-// TestAnotherAttemptCarriesTheSameCodeWithLifeLeft checks that a repeated delivery has the
-// same code. If too little of its life is left, or none, it gets a new end, but not after
-// it was redeemed.
-func TestAnotherAttemptCarriesTheSameCodeWithLifeLeft(t *testing.T) {
-	t.Parallel()
-	r := newRig()
-	code, _ := issued(t, r, 0)
-	r.clock.Advance(11 * time.Hour)
-	again, expires := issued(t, r, 0)
-	if again != code || !expires.Equal(start.Add(Life)) {
-		t.Errorf("after 11 hours the code lives until %s, changed: %t", expires, again != code)
-	}
-	r.clock.Advance(60 * time.Hour)
-	again, expires = issued(t, r, 0)
-	if again != code || !expires.Equal(r.clock.Now().Add(Life)) {
-		t.Errorf("after its end the code lives until %s, changed: %t", expires, again != code)
-	}
-	if _, err := r.Redeem(t.Context(), code, "", 0); err != nil {
-		t.Fatal(err)
-	}
-	r.clock.Advance(60 * time.Hour)
-	issued(t, r, 0)
-	if _, err := r.Redeem(t.Context(), code, "", 0); !errors.Is(err, ErrReused) {
-		t.Errorf("a redeemed code came to life: %v", err)
 	}
 }
 

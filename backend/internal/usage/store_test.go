@@ -484,28 +484,33 @@ func TestNotesThatCouldNotBeWrittenAreBounded(t *testing.T) {
 	}
 }
 
-// TestManySourcesOfManyVersionsStayWithinARecord checks that a key cannot outgrow its
-// record. A version whose sources were dropped for that does not count as drained.
+// TestManySourcesOfManyVersionsStayWithinARecord checks that a key cannot outgrow its record. A version
+// has drained only if its sources have moved and were not dropped for that.
 func TestManySourcesOfManyVersionsStayWithinARecord(t *testing.T) {
 	t.Parallel()
-	s := &shelf{Storage: storetest.NewMemory()}
-	tracker := usage.New(start.Add(-time.Hour))
-	b := newStore(tracker, s)
-	for number := 1; number <= 100; number++ {
-		for n := range 32 {
-			tracker.Record(start.Add(-time.Minute), "k", number, fmt.Sprintf("c|%s%d", strings.Repeat("s", 120), n), true)
+	const newest = 100
+	for _, moved := range []bool{false, true} {
+		s, tracker, b := opened(storetest.NewMemory(), at(-time.Hour))
+		for number := 1; number < newest || number == newest && moved; number++ {
+			for n := range 32 {
+				tracker.Record(start, "k", number, fmt.Sprintf("c|%s%d", strings.Repeat("s", 120), n), true)
+			}
 		}
-	}
-	flush(t, b, start)
-	if s.largest > 40<<10 {
-		t.Errorf("the page has %d bytes", s.largest)
-	}
-	later := at(24 * time.Hour)
-	b = newStore(usage.New(later), s)
-	b.Recover(t.Context())
-	k := rolling("k")
-	if v := b.Drained(t.Context(), k, 1, quiet, later.Add(quiet)); v.Drained || !strings.Contains(v.Why, "too many") {
-		t.Errorf("%+v", v)
+		flush(t, b, start)
+		later := at(24 * time.Hour)
+		b = newStore(usage.New(later), s)
+		b.Recover(t.Context())
+		use, err := b.Read(t.Context(), "k", later)
+		if err != nil || s.largest > 40<<10 || len(use) < 3 {
+			t.Fatalf("the page has %d bytes and %d versions: %v", s.largest, len(use), err)
+		}
+		for number := 1; number < newest; number++ {
+			k, kept := rolling("k"), use[number].Count > 0
+			k.Versions[0].Number, k.Versions[1].Number = number, newest
+			if v := b.Drained(t.Context(), k, number, quiet, later.Add(quiet)); v.Drained != (moved && kept) || strings.Contains(v.Why, "too many") == kept {
+				t.Errorf("version %d, kept: %t, moved: %t: %+v", number, kept, moved, v)
+			}
+		}
 	}
 }
 
