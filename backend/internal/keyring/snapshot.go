@@ -189,11 +189,26 @@ func (m *merge) versions(deleted bool) {
 	for _, w := range adopted {
 		m.adopt(w)
 	}
+	m.exchanges()
 	m.keepActive()
 	if active, ok := k.Active(); ok && !active.CreatedTime.After(m.saved) && m.giveBack {
 		k.LastRotation, k.RotateAt, k.Blocked, k.EndedByForce = m.export.LastRotation, m.export.RotateAt, "", false
 	} else if !ok && !k.Leased() {
 		k.RotateAt, k.EndedByForce = m.c.Now, k.EndedByForce || m.export.EndedByForce
+	}
+}
+
+// exchanges adds the exchanges that only the export knows, because they have changed the state of no version.
+// A later leak has to follow them.
+func (m *merge) exchanges() {
+	for _, w := range m.export.Versions {
+		for _, number := range w.ExchangedFor {
+			v, _ := m.k.Version(m.numbers[w.Number])
+			if had := m.numbers[number]; had > 0 && v.Number > 0 && !slices.Contains(v.ExchangedFor, had) {
+				m.k.at(v.Number).ExchangedFor = append(slices.Clone(v.ExchangedFor), had)
+				m.take("version %d ends if version %d leaks", v.Number, had)
+			}
+		}
 	}
 }
 
