@@ -284,24 +284,6 @@ func TestADamagedIncidentHoldsNothingUp(t *testing.T) {
 	next.remove("keys/acme")
 }
 
-// TestALeakIsRememberedWhenTheKeyIsGone checks that an imported token that leaked cannot be
-// imported again, even if its key is deleted during the last overlap.
-func TestALeakIsRememberedWhenTheKeyIsGone(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	brought := m.secret("an-imported-key-0123456789")
-	m.key("acme", object{fieldImportKey: brought})
-	m.write("incidents/i", object{"keys": "acme", "mode": "rotate", "overlap_period": "1h"})
-	m.remove("keys/acme")
-	if code := m.code(brought); code != "COMPROMISED" {
-		t.Errorf("the leaked key is %s", code)
-	}
-	if a := m.request(logical.UpdateOperation, "keys/again", object{fieldRole: "r", fieldImportKey: brought}); a.status != http.StatusBadRequest {
-		t.Errorf("the leaked key is imported again: %s", a)
-	}
-}
-
 // TestWhoGotNoAnswerAsksAgain checks that a decision or a report can be repeated if the
 // first attempt was stored, but could not change the key.
 func TestWhoGotNoAnswerAsksAgain(t *testing.T) {

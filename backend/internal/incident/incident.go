@@ -361,6 +361,7 @@ var startedText = map[Mode]string{
 // done stay as they are.
 func (i *Incident) Again() {
 	i.Finished, i.Completed = time.Time{}, time.Time{}
+	i.Paused = false           // a pause during the last keys came too late
 	delete(i.Passed, ItemEdge) // verifiers may not know what ends now
 	i.Work = Work{Ends: i.Work.Ends, Changed: i.Work.Changed, Complete: i.Work.Complete || i.Work.Unended == 0}
 }
