@@ -204,7 +204,7 @@ func deletedIn(s *store.Store) func(ctx context.Context, id string) bool {
 	}
 }
 
-// overlapIn returns a function that returns until when a former version of a key is accepted, if
+// overlapIn returns a function that returns until when a previous version of a key is accepted, if
 // the key is in memory.
 func overlapIn(s *store.Store) func(id string) (time.Time, bool) {
 	return func(id string) (until time.Time, known bool) {

@@ -66,13 +66,13 @@ func (all unfinishedIncidents) leaks(k *keyring.Key, now time.Time) (leaks []key
 
 // versionsOf returns the versions of k that the incidents concern, and have not marked as leaked yet.
 func (all unfinishedIncidents) versionsOf(k *keyring.Key, now time.Time) rollover.Suspects {
-	marks := rollover.Suspects{}
+	suspects := rollover.Suspects{}
 	for _, leak := range all.leaks(k, now) {
 		for _, number := range k.Leaked(leak, now) {
-			marks[number] = leak.Incident
+			suspects[number] = leak.Incident
 		}
 	}
-	return marks
+	return suspects
 }
 
 // refuse returns an error if the change from k to next extends or activates a suspect version. asked

@@ -184,7 +184,7 @@ func (c *call) keysToRotate(ctx context.Context, roleName string) ([]string, err
 	return slices.Compact(ids), nil
 }
 
-// changingKeys returns a text with the number of keys of a role that were replaced, and whose former
+// changingKeys returns a text with the number of keys of a role that were replaced, and whose previous
 // version is still accepted, or "" if there are none. It reads at most maxConcerned keys. If more
 // rollovers are under way, the text has the least number, and with few of this role among them it may
 // miss these.

@@ -11,7 +11,7 @@ import (
 // before its key is accepted again. If Vault is lost before that was possible, the former records are
 // accepted until MaxStale after Vault has last confirmed them, unless the feed has named them since.
 //
-// Vault must not conclude from the new place in the feed that the verifier has followed the changes before
+// Vault must not conclude from the new position in the feed that the verifier has followed the changes before
 // the reset. So it goes on under a new run. Incidents wait for the former one until it is signed off,
 // which happens once the former records are not used any more, or until its MaxStale is over.
 

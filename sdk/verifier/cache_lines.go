@@ -29,7 +29,7 @@ const cacheVersion = 1
 type cacheLine struct {
 	Head *cacheHead `json:"head,omitempty"`
 	Feed *feedLine  `json:"feed,omitempty"`
-	// Record is the record of a key, which is current up to the place Seq in the feed.
+	// Record is the record of a key, which is current up to the position Seq in the feed.
 	Record *record.Record `json:"record,omitempty"`
 	Seq    uint64         `json:"seq,omitempty"`
 	// Gone is the id of a key of which no version can be accepted any more.

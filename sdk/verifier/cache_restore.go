@@ -13,7 +13,7 @@ import (
 )
 
 // savedGeneration is the generation of records from a cache file. The feed reaches it only by going on
-// from the place in the file, and never by counting resets.
+// from the position in the file, and never by counting resets.
 const savedGeneration = 1 << 31
 
 // load reads the file, and goes on with what it has.

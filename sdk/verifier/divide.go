@@ -75,7 +75,7 @@ func judged(err error) bool {
 //
 // If the report may have been counted before, or if ask is set because it may have been
 // refused for another reason than its entries, an empty report with its number is sent
-// first. The answer to that one settles both questions: see resolveDoubt.
+// first. The answer to that one decides both questions: see resolveDoubt.
 func (u *usage) divide(ask bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

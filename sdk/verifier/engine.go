@@ -87,7 +87,7 @@ type LookupRequest struct {
 // LookupAnswer is the answer to a LookupRequest.
 type LookupAnswer struct {
 	Epoch string `json:"epoch"`
-	// Seq is the place in the feed of changes that was read before the records were.
+	// Seq is the position in the feed of changes that was read before the records were.
 	Seq     uint64           `json:"seq"`
 	Now     time.Time        `json:"now"`
 	Records []*record.Record `json:"records"`

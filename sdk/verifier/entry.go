@@ -45,7 +45,7 @@ type entry struct {
 	record *record.Record
 	role   *sharedRole
 	age    age
-	// seq is the place in the feed up to which the record is known to be current.
+	// seq is the position in the feed up to which the record is known to be current.
 	seq uint64
 
 	// shortcuts and removed are guarded by shortcuts.mu. removed means that the entry

@@ -136,7 +136,7 @@ func (v *Verifier) follow(ctx context.Context) {
 }
 
 // poll asks the feed once and applies the answer. If it fails, the state stays as it
-// is. The first poll goes on from the place in the cache file. If Vault does not answer it, what
+// is. The first poll goes on from the position in the cache file. If Vault does not answer it, what
 // the file has is accepted.
 func (v *Verifier) poll(ctx context.Context) {
 	f := v.current()

@@ -66,7 +66,7 @@ const (
 )
 
 // fillInFlood begins to load keys page by page in the background. It is called when
-// more strangers ask than UnknownRate allows: cached keys need no lookup that they
+// more unknown keys come than UnknownRate allows: cached keys need no lookup that they
 // could hold up. It stops at the first failure, such as a policy that does not allow
 // the parameter limit.
 func (v *Verifier) fillInFlood() {

@@ -44,7 +44,7 @@ type pendingLookup struct {
 	outcome outcome
 	record  *record.Record // if it was found
 	clock   vaultClock
-	// generation and seq are the place in the feed that the answer belongs to.
+	// generation and seq are the position in the feed that the answer belongs to.
 	generation uint32
 	seq        uint64
 	// noImports means that the mount has no imported tokens.

@@ -50,7 +50,7 @@ func newSeenNetworks(keys int) *seenNetworks {
 	return &seenNetworks{all: make([]atomic.Uint64, (keys/group+1)*group)}
 }
 
-// find returns the group in which a version and a network are seen, and the value that says so.
+// find returns the group in which a version and a network are recorded, and the value that says so.
 func (s *seenNetworks) find(version *record.Version, of record.Network) (some []atomic.Uint64, value uint64) {
 	// The address of a version is enough: if another one gets it within a turn, the next turn
 	// notes the network.

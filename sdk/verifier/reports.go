@@ -68,7 +68,7 @@ func (u *usage) takePending() (*feedState, map[useKey]use) {
 }
 
 // entriesOf returns the entries that report pending, which was collected at collected,
-// with times by the clock of f. complete means that networks were seen all the time.
+// with times by the clock of f. complete means that networks were recorded all the time.
 func entriesOf(pending map[useKey]use, f *feedState, collected mono, complete bool) []Use {
 	entries := make([]Use, 0, len(pending))
 	for k, p := range pending {

@@ -41,7 +41,7 @@ const (
 type shortcuts struct {
 	key tagKey
 	all []shortcut
-	// networks are those that were seen for the next report.
+	// networks are those that were recorded for the next report.
 	networks *seenNetworks
 	used     []atomic.Uint64 // a bit for each shortcut that was used since the last collect
 

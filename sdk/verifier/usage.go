@@ -66,7 +66,7 @@ type usage struct {
 	// most is the greatest number of entries in a report.
 	most int
 
-	// networksSkipped means that networks were not seen for some time since the last report, because
+	// networksSkipped means that networks were not recorded for some time since the last report, because
 	// the engine did not want to know them.
 	networksSkipped atomic.Bool
 
@@ -194,7 +194,7 @@ func (v *Verifier) AddUses(keyID string, version int, source string, n uint64) {
 // that of the Config, and so are those beyond maxSources. If pending is full, the uses
 // are added to a less exact count that exists already: without the code, then without
 // the source, then without both. If there is none, they are lost. from has the network of
-// the uses, unless that is seen apart from them. The caller holds u.mu.
+// the uses, unless that is recorded apart from them. The caller holds u.mu.
 func (u *usage) put(k useKey, more use, from ...record.Network) {
 	u.counted.Add(more.count)
 	k.source = cmp.Or(k.source, u.v.config.Source)

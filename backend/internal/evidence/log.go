@@ -208,11 +208,11 @@ func (l *Log) Tick(ctx context.Context) error {
 	if err := l.Open(ctx); err != nil {
 		return err
 	}
-	ripe := l.dueLines()
-	for ids := range slices.Chunk(slices.Sorted(maps.Keys(ripe)), batch) {
+	due := l.dueLines()
+	for ids := range slices.Chunk(slices.Sorted(maps.Keys(due)), batch) {
 		some := make(map[string]*waiting, len(ids))
 		for _, id := range ids {
-			some[id] = ripe[id]
+			some[id] = due[id]
 		}
 		if err := l.file(ctx, some); err != nil {
 			return err
@@ -230,10 +230,10 @@ func (l *Log) dueLines() map[string]*waiting {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now, lines, longest := l.clock.Elapsed(), 0, time.Duration(0)
-	ripe := map[string]*waiting{}
+	due := map[string]*waiting{}
 	for id, w := range l.waiting {
 		if age := now - w.since; age >= shortestWait {
-			ripe[id] = w
+			due[id] = w
 			lines += len(w.Lines)
 			longest = max(longest, age)
 		}
@@ -241,7 +241,7 @@ func (l *Log) dueLines() map[string]*waiting {
 	if lines < manyLines && longest < longestWait {
 		return nil
 	}
-	return ripe
+	return due
 }
 
 // file moves the waiting lines of some keys to pages, and removes their entries.

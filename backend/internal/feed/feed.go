@@ -175,7 +175,7 @@ func (f *Feed) publish(c change) {
 	f.seq++
 }
 
-// renew publishes the doubtful writes that are due. It needs the lock.
+// renew publishes the uncertain writes that are due. It needs the lock.
 func (f *Feed) renew() {
 	if len(f.uncertainWrites) == 0 && f.all == nil {
 		return

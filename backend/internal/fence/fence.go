@@ -17,7 +17,7 @@
 //
 // Most questions are answered from memory. While storage fails or hangs, the last
 // answer holds. But if storage refuses a write because another node leads, the
-// process is in doubt until it can write.
+// process may not be in charge until it can write again.
 package fence
 
 import (
@@ -61,7 +61,7 @@ type WriteAccess struct {
 	logger hclog.Logger
 	// refused counts the writes that were refused because this node does not lead. cleared
 	// is the value that it had before this process last stored that it is in charge. While
-	// the two differ, the process is in doubt.
+	// the two differ, the process may not be in charge.
 	refused, cleared atomic.Uint64
 	readOnly         atomic.Bool
 }
@@ -224,7 +224,7 @@ func (f *Fence) judge(ctx context.Context) (superseded bool, err error) {
 		return false, nil
 	}
 	// This also restores an entry that is gone, because a snapshot from before was
-	// restored, and ends a doubt.
+	// restored, and clears a refused write.
 	mine, refused := nameOf(number, f.process), f.refused.Load()
 	if err := f.storage.PutFenceEntry(ctx, mine); err != nil {
 		return false, err

@@ -68,7 +68,7 @@ func (r *Register) Count(ctx context.Context, id string, all bool) error {
 // pauseAfter is how many keys Count reads before it may make way for requests.
 const pauseAfter = 16
 
-// countKey counts one key, unless it is counted and there are no doubts about it.
+// countKey counts one key, unless it is counted and its last write is certain.
 func (r *Register) countKey(ctx context.Context, uid, keyID string) error {
 	defer r.store.LockKey(keyID)() // so that no commit comes in between
 	k, err := r.store.KeyInPassing(ctx, keyID)

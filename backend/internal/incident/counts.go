@@ -147,7 +147,7 @@ type liveIncident struct {
 	// ends counts the keys with accepted affected versions by when the last of these ends, in
 	// nanoseconds since 1970. standing.until is the latest.
 	ends map[int64]int
-	// waiting are clients who do not use their key yet. If there are too many, those come first whose key is
+	// waiting has clients who do not use their key yet. If there are too many, those come first whose key is
 	// still to be made, and then those who were not told.
 	waiting []Client
 	// changed is when the end of an affected version was last moved, and position is where the feed
@@ -158,7 +158,7 @@ type liveIncident struct {
 	reports  int
 
 	// complete is set once all keys are in the sum. Until then, those up to cursor are. After that, cursor
-	// is the last key that was read for waiting.
+	// is the last key that was read for the list of waiting clients.
 	complete bool
 	cursor
 	role string
@@ -200,7 +200,7 @@ func (all *liveIncidents) begin(i *Incident, opened bool) {
 	}
 }
 
-// complete reports whether all keys of an incident are counted, without doubts.
+// complete reports whether all keys of an incident are counted, and none is uncertain.
 func (all *liveIncidents) complete(uid string) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -231,7 +231,7 @@ func (all *liveIncidents) drop(uid string) {
 	delete(all.byUID, uid)
 }
 
-// listsFew reports whether waiting names too few of those who wait for the same, and lacks some who had no
+// listsFew reports whether the list of clients has too few of those who wait for the same, and lacks some who had no
 // room in it.
 func (all *liveIncidents) listsFew(uid string) bool {
 	all.mu.Lock()

@@ -23,9 +23,9 @@ func AtTheEdge(s *store.Store, polls *verifiers.Polls, reports *verifiers.Report
 		labels := verifiers.LabelsOf(known)
 		all := make([]Verifier, 0, len(known))
 		for _, v := range known {
-			position := asked[v.Run].Position
+			reached := asked[v.Run].Position
 			all = append(all, Verifier{
-				Name: labels[v.Run], Followed: position.Epoch == since.Epoch && position.Seq >= since.Seq, LastSeen: v.HeardUntil, MaxStale: v.MaxStale,
+				Name: labels[v.Run], Followed: reached.Epoch == since.Epoch && reached.Seq >= since.Seq, LastSeen: v.HeardUntil, MaxStale: v.MaxStale,
 			})
 		}
 		for _, v := range reports.Others(now) {

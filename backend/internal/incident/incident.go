@@ -131,7 +131,7 @@ type Incident struct {
 	// downgrade, and take the incident for completed.
 	CountsMade             bool `json:"counts_made,omitempty"`
 	MissingSuccessorsKnown bool `json:"unmade_known,omitempty"`
-	// Waiting are clients who do not use their new key yet, maxWaiting at most.
+	// Waiting has clients who do not use their new key yet, maxWaiting at most.
 	Waiting []Client `json:"holders,omitempty"`
 	Tried   Tried    `json:"tried,omitzero"`
 

@@ -73,13 +73,13 @@ func (r *Register) Reported(ctx context.Context, t Target, mode Mode) (*Incident
 
 // ReportedAgain counts one more report for each incident with one of these UIDs, if it came
 // from a report and is not closed.
-func (r *Register) ReportedAgain(ctx context.Context, marks map[string]bool) error {
-	if len(marks) == 0 {
+func (r *Register) ReportedAgain(ctx context.Context, uids map[string]bool) error {
+	if len(uids) == 0 {
 		return nil
 	}
 	open, err := r.Unclosed(ctx)
 	for _, i := range open {
-		if i.Reports > 0 && marks[i.UID] {
+		if i.Reports > 0 && uids[i.UID] {
 			r.live.mu.Lock()
 			r.live.of(i.UID).reports++
 			r.live.mu.Unlock()

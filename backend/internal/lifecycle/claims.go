@@ -13,7 +13,7 @@ import (
 // A role with retrievable=false stores no plaintext. If its keys rotate by themselves, no
 // request gets the new key in its answer either: the client has to claim it, with a code that
 // a webhook delivers. Rotations and promotions wait until that is possible. Otherwise the
-// former version would end, and its client could not get the new one.
+// previous version would end, and its client could not get the new one.
 
 const (
 	// claimRetry is after how long a rotation or a promotion is tried again if nobody could

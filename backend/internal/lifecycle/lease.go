@@ -20,7 +20,7 @@ type TTLFunc func(r *role.Role, created, now time.Time) (time.Duration, error)
 
 // RotateLeased makes the next version of a leased key under a lease of its own, and returns it
 // with the length of that lease. allowed gets the lease of the key, and returns an error if the
-// caller must not rotate it. The former version stays accepted for the overlap, or until its
+// caller must not rotate it. The previous version stays accepted for the overlap, or until its
 // own lease ends.
 func (kp *Keeper) RotateLeased(
 	ctx context.Context, id string, allowed func(*keyring.Lease) error, overlap *time.Duration, ttl TTLFunc, cause keyring.Cause,

@@ -33,7 +33,7 @@ type RotateOverrides struct {
 }
 
 // CutsOver reports whether the caller asked for an overlap of 0. Then only the new version is
-// accepted, and all others end. An overlap of 0 that comes from the role ends only the former
+// accepted, and all others end. An overlap of 0 that comes from the role ends only the previous
 // version.
 func (w RotateOverrides) CutsOver() bool { return w.Overlap != nil && *w.Overlap == 0 }
 

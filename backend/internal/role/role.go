@@ -261,10 +261,10 @@ func (r *Role) Notify() time.Duration {
 	return (r.Schedule().MinInterval() / 10).Truncate(time.Second)
 }
 
-// SameSchedule reports whether the keys of r can stay filed as they are when o takes its place.
+// SameSchedule reports whether the keys of r can stay indexed as they are when o takes its place.
 // That is so if something is due for them at the same times. If a role is disabled, its keys
-// need not be filed anew; when it is enabled they need to, because those that came due
-// meanwhile were not filed again.
+// need not be indexed anew; when it is enabled they need to, because those that came due
+// meanwhile were not indexed again.
 func (r *Role) SameSchedule(o *Role) bool {
 	if r.Disabled && !o.Disabled {
 		return false

@@ -56,9 +56,9 @@ func (s *Store) CommitKey(ctx context.Context, prev, next *keyring.Key, due time
 		return err
 	}
 	defer cancel()
-	filed := int64(0)
+	indexed := int64(0)
 	if prev != nil {
-		filed = prev.DueMinute
+		indexed = prev.DueMinute
 	} else if err := s.putIndex(ctx, next); err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (s *Store) CommitKey(ctx context.Context, prev, next *keyring.Key, due time
 			return err
 		}
 	}
-	minute, err := s.due.insert(ctx, next.ID, due, filed, s.clock.Now())
+	minute, err := s.due.insert(ctx, next.ID, due, indexed, s.clock.Now())
 	if err != nil {
 		return err
 	}
@@ -93,8 +93,8 @@ func (s *Store) CommitKey(ctx context.Context, prev, next *keyring.Key, due time
 		return fmt.Errorf("store %s: %w", next.Label(), err)
 	}
 	write.stored(next, prev == nil || !prev.SameToVerifiers(next))
-	if filed != 0 && filed != minute {
-		s.due.remove(ctx, filed, next.ID)
+	if indexed != 0 && indexed != minute {
+		s.due.remove(ctx, indexed, next.ID)
 	}
 	if before && !after {
 		// If this fails, the entry stays although the rollover is over; see Rollovers.

@@ -65,7 +65,7 @@ func openDueIndex(ctx context.Context, storage logical.Storage, setBack func()) 
 // insert puts id under the minute of due, or under the first later one that takes entries,
 // and returns that minute. It returns 0 if due is zero. indexed is the minute under which the
 // key is indexed now, or 0. If it can stay there, nothing is written.
-func (d *dueIndex) insert(ctx context.Context, id string, due time.Time, filed int64, now time.Time) (int64, error) {
+func (d *dueIndex) insert(ctx context.Context, id string, due time.Time, indexed int64, now time.Time) (int64, error) {
 	if due.IsZero() {
 		return 0, nil
 	}
@@ -76,8 +76,8 @@ func (d *dueIndex) insert(ctx context.Context, id string, due time.Time, filed i
 	defer cancel()
 	d.follow(now)
 	first := max(minuteOf(due), now.Unix()/60+1)
-	if d.mayStay(filed, minuteOf(due), first) {
-		return filed, nil
+	if d.mayStay(indexed, minuteOf(due), first) {
+		return indexed, nil
 	}
 	minute, err := d.reserve(ctx, first)
 	if err != nil {
@@ -122,13 +122,13 @@ func (d *dueIndex) follow(now time.Time) {
 // not before due, and no minute from first up to it has room. first is where the key would
 // be indexed now. If keys could not stay in such a case, one that changes all the time would
 // move to ever later minutes.
-func (d *dueIndex) mayStay(filed, due, first int64) bool {
+func (d *dueIndex) mayStay(indexed, due, first int64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if filed <= d.closed || filed < due {
+	if indexed <= d.closed || indexed < due {
 		return false
 	}
-	for minute := first; minute < filed; minute++ {
+	for minute := first; minute < indexed; minute++ {
 		if minute > d.closed && d.counts[minute] < minuteLimit {
 			return false
 		}
@@ -216,11 +216,11 @@ func (s *Store) DropDue(ctx context.Context, minute int64, id string) error {
 // Postpone moves the entry of id from minute to that of due, and returns the new minute. It
 // is for keys that cannot be read or written: the key itself does not change.
 func (s *Store) Postpone(ctx context.Context, id string, minute int64, due time.Time) (int64, error) {
-	filed, err := s.due.insert(ctx, id, due, 0, s.clock.Now())
+	indexed, err := s.due.insert(ctx, id, due, 0, s.clock.Now())
 	if err != nil {
 		return 0, err
 	}
-	return filed, s.DropDue(ctx, minute, id)
+	return indexed, s.DropDue(ctx, minute, id)
 }
 
 // LostFromDueIndex reports whether a key that is indexed under minute has lost its entry in the due

@@ -29,7 +29,7 @@ const notMoved = "not seen on a newer version yet: "
 // use counts as use.
 //
 // It asks memory first, together with the reports of verifiers elsewhere. Only if these say
-// that the version has drained, it reads the notes that a crash has left, and the page of the
+// that the version has drained, it reads the journal that a crash has left, and the page of the
 // key. The verdict says why, and from when on another answer is possible.
 func (s *Store) Drained(ctx context.Context, k *keyring.Key, number int, quiet time.Duration, now time.Time) keyring.DrainVerdict {
 	old, _ := k.Version(number)

@@ -98,10 +98,10 @@ type firstUses struct {
 	damaged     []string
 }
 
-func newFirstUses(t *Tracker, x *index, notes store.Folder, c clock.Clock, logger hclog.Logger, o *Options) *firstUses {
+func newFirstUses(t *Tracker, x *index, journal store.Folder, c clock.Clock, logger hclog.Logger, o *Options) *firstUses {
 	deleted := lrucache.New[string, struct{}](maxDeletedKeys)
 	return &firstUses{
-		journal: notes, index: x, tracker: t, clock: c, logger: logger, flushSoon: o.FlushSoon, keepUnrecorded: o.KeepUnrecorded, writing: semaphore.NewWeighted(1),
+		journal: journal, index: x, tracker: t, clock: c, logger: logger, flushSoon: o.FlushSoon, keepUnrecorded: o.KeepUnrecorded, writing: semaphore.NewWeighted(1),
 		entriesByName: map[string]*journalEntry{}, uses: map[string][]journaledUse{}, unrecorded: map[VersionRef]struct{}{}, deletedKeys: deleted,
 		// Journal entries of earlier processes are not known yet. A random start keeps new names apart from theirs.
 		last: t.hash("notes"),

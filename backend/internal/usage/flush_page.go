@@ -124,7 +124,7 @@ func (s *Store) takeAdditions(ctx context.Context, k *page.Key, id string) page.
 	return d
 }
 
-// finishKeys is called once the page is stored. It drops the notes of the flushed keys that are
+// finishKeys is called once the page is stored. It drops the journaled uses of the flushed keys that are
 // no longer needed, because the page has their uses, and finishes the deleted keys.
 func (s *Store) finishKeys(p *page.Page, flushed, deleted []string) {
 	for _, id := range flushed {

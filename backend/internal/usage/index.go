@@ -49,7 +49,7 @@ func newIndex(seed maphash.Seed, pages store.Folder) *index {
 	return &index{seed: seed, pages: pages, paging: semaphore.NewWeighted(1), sources: newSourcesCache(maxSourcesCache), loads: semaphore.NewWeighted(maxLoads)}
 }
 
-// covers reports whether a first use needs no note, as far as memory knows: its page has it, or
+// covers reports whether a first use needs no journal entry, as far as memory knows: its page has it, or
 // misses so much of the version that it does not count as drained in any case.
 func (x *index) covers(f *FirstUse) bool {
 	return x.cachedSources(f.KeyID).covers(x.seed, f)
@@ -72,7 +72,7 @@ func (x *index) cachedSources(keyID string) *pageSources {
 
 // loadSources returns the sources on the page of a key. If they are not in memory, it reads the
 // page, once for all who ask at the same time. A flush may store a newer page meanwhile. That
-// does no harm: at worst a note is written that was not needed.
+// does no harm: at worst an entry is written that was not needed.
 func (x *index) loadSources(ctx context.Context, keyID string) (*pageSources, error) {
 	if o := x.cachedSources(keyID); o != nil {
 		return o, nil

@@ -27,7 +27,7 @@ type Options struct {
 	// KeepUnrecorded keeps the first uses of a version in the journal until MarkRecorded was called
 	// for it, even if its page has them. So Unrecorded knows of them after a crash.
 	KeepUnrecorded bool
-	// OverlapOf returns until when a former version of a key is accepted beside the current
+	// OverlapOf returns until when a previous version of a key is accepted beside the current
 	// one, zero if none is. The client networks of the key are kept until then. known is false if
 	// memory does not have the key: it must not touch storage.
 	OverlapOf func(keyID string) (until time.Time, known bool)
@@ -37,7 +37,7 @@ type Options struct {
 }
 
 // Store keeps the use of keys in storage: what a Tracker counts in pages, and first uses in
-// notes until a page has them. It is safe for concurrent use.
+// the journal until a page has them. It is safe for concurrent use.
 type Store struct {
 	Options
 	*firstUses
@@ -68,16 +68,16 @@ type Store struct {
 	trimmed map[string]int64
 }
 
-// NewStore returns the Store of t. It keeps pages in one folder, and notes in the other under
+// NewStore returns the Store of t. It keeps pages in one folder, and the journal in the other under
 // names of digits. Each of options may change its Options.
-func NewStore(t *Tracker, pages, notes store.Folder, c clock.Clock, logger hclog.Logger, options ...func(*Options)) *Store {
+func NewStore(t *Tracker, pages, journal store.Folder, c clock.Clock, logger hclog.Logger, options ...func(*Options)) *Store {
 	o := Options{Reports: verifiers.NewReports(nil, time.Time{}), FlushSoon: func() {}, OverlapOf: func(string) (time.Time, bool) { return time.Time{}, false }}
 	for _, change := range options {
 		change(&o)
 	}
 	known := newIndex(t.seed, pages)
 	return &Store{
-		Options: o, firstUses: newFirstUses(t, known, notes, c, logger, &o),
+		Options: o, firstUses: newFirstUses(t, known, journal, c, logger, &o),
 		tracker: t, pages: pages, clock: c, index: known, paging: known.paging,
 		retention: retention, forgotten: map[string]struct{}{}, trimmed: map[string]int64{},
 		counting: counting{since: t.start, wall: c.Now(), elapsed: c.Elapsed()}, checks: map[string]*hourlyCheck{},

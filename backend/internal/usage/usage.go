@@ -11,7 +11,7 @@
 //     form.
 //   - An entry of the journal has first uses: which version was used from which source
 //     for the first time. It is written at once, so that a crash does not hide a source.
-//   - A [Store] keeps the pages and notes of a Tracker, and answers questions about use from all
+//   - A [Store] keeps the pages and the journal of a Tracker, and answers questions about use from all
 //     three.
 //
 // # The way of a use
@@ -23,7 +23,7 @@
 //  3. flush.go: [Store.Flush] adds counts and journaled uses to the pages, about once a minute and
 //     when the process stops cleanly. flush_page.go does that for one page. Then Flush deletes
 //     the journal entries that are no longer needed.
-//  4. drained.go: [Store.Drained] judges a version by memory, notes and pages, and by what
+//  4. drained.go: [Store.Drained] judges a version by memory, journal and pages, and by what
 //     verifiers elsewhere have reported.
 //
 // The other files support these steps. live.go hands out what no page has yet, and bounds the

@@ -7,10 +7,10 @@
 // [Polls] has the last question of each run about what has changed, and how far it had
 // followed then. It is in memory only.
 //
-// [Reports] has the time up to which each start has reported the use of keys, and until
+// [Reports] has the time up to which each run has reported the use of keys, and until
 // when it may accept keys from its memory. It is stored, because a version counts as drained
-// only once every start that may have accepted it has reported ([Reports.Known]), and because
-// an incident waits for each start that may still accept a leaked key.
+// only once every run that may have accepted it has reported ([Reports.Known]), and because
+// an incident waits for each run that may still accept a leaked key.
 //
 // Both keep [Max] runs. If there are more, one of the caller with the most is forgotten, so
 // that nobody pushes out the verifiers of others.

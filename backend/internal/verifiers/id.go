@@ -43,7 +43,7 @@ func (id *ID) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Run identifies one run of a verifier, so one process.
+// Run identifies one run of a verifier, from start to stop.
 type Run struct {
 	ID
 	// Boot is a text that is new each time the verifier starts. It is empty if the verifier
@@ -77,7 +77,7 @@ func Labels(runs []Run) map[Run]string {
 // ByCaller returns the label of a verifier whose name other callers use, too.
 func (id ID) ByCaller() string { return id.Name + "~" + shortHash(id.Caller) }
 
-// ByStart returns the label of a start if the same caller has others with this name.
+// ByStart returns the label of a run if the same caller has others with this name.
 func (s Run) ByStart() string { return s.Name + "~" + shortHash(s.ID.String()+"|"+s.Boot) }
 
 // callerEntity begins the name of a caller that has an entity.

@@ -23,7 +23,7 @@ const (
 // Poll is the last question of one run of a verifier.
 type Poll struct {
 	Run
-	// Position is the place in the feed up to which it has all changes.
+	// Position is how far it has read the feed.
 	Position feed.Position
 	// Skew is by how much its wall clock is ahead of that of Vault, according to the
 	// verifier.
@@ -75,7 +75,7 @@ func (ps *Polls) Put(p Poll) {
 // maxSources bounds the sources that are remembered for a verifier.
 const maxSources = 32
 
-// Used remembers that a start has reported uses under a source. It does nothing if the start has
+// Used remembers that a run has reported uses under a source. It does nothing if the run has
 // not asked.
 func (ps *Polls) Used(runID Run, source string) {
 	ps.mu.Lock()
@@ -86,14 +86,14 @@ func (ps *Polls) Used(runID Run, source string) {
 	}
 }
 
-// Sources returns the sources of a start, in order.
+// Sources returns the sources of a run, in order.
 func (ps *Polls) Sources(runID Run) []string {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	return append([]string{}, slices.Sorted(slices.Values(ps.last[runID].sources))...)
 }
 
-// Forget forgets a start that has signed off.
+// Forget forgets a run that has signed off.
 func (ps *Polls) Forget(runID Run) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

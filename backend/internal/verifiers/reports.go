@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// seenEvery is how often it is stored when a start that polls was last heard from. seenLag
+	// seenEvery is how often it is stored when a run that polls was last heard from. seenLag
 	// is how far the stored time can lag behind: seenEvery and two flushes.
 	seenEvery = 15 * time.Minute
 	seenLag   = seenEvery + 2*time.Minute
@@ -31,7 +31,7 @@ const (
 // Only a report that comes during a flush, and whose answer is lost in a crash right then,
 // may count twice.
 //
-// A start that signs off has reported all, and accepts nothing more. Any other one counts until
+// A run that signs off has reported all, and accepts nothing more. Any other one counts until
 // its max_stale is over. What it had not reported by then is unknown.
 //
 // A caller that asks without the name of a verifier cannot report. Until its cache has
@@ -42,7 +42,7 @@ type Reports struct {
 
 	mu   sync.Mutex
 	runs map[Run]*run
-	// latest has the start of each verifier that was heard from last.
+	// latest has the run of each verifier that was heard from last.
 	latest map[ID]string
 	// callers has the callers of all verifiers, by name.
 	callers map[string]*caller
@@ -52,12 +52,12 @@ type Reports struct {
 	// damaged. It is nil if there are none.
 	forgotten *run
 	// lost is the time before which use may be missing for good: it was in the memory of a
-	// start that ended, in a report that never came, or in one of which a part cannot be
+	// run that ended, in a report that never came, or in one of which a part cannot be
 	// counted.
 	lost time.Time
 	// dirty is set if there is something to store.
 	dirty bool
-	// exact is set as long as boot.HeardUntil is stored. That must change before a start that was heard
+	// exact is set as long as run.HeardUntil is stored. That must change before a run that was heard
 	// from gets its answer. closing is set if the next data have it, and encoded if the last had.
 	exact, closing, encoded bool
 	// extra is that of storedReports.
@@ -75,7 +75,7 @@ type unnamed struct {
 
 // caller is an entity, or a token, that has verifiers.
 type caller struct {
-	starts int
+	runs int
 	// heard is when any of them was last heard from.
 	heard time.Time
 }
@@ -99,28 +99,28 @@ type Verifier struct {
 // again.
 func (v *Verifier) AcceptsUntil() time.Time { return v.HeardUntil.Add(v.MaxStale) }
 
-// Heard records that a start of a verifier has polled, and for how long it accepts what it knows
+// Heard records that a run of a verifier has polled, and for how long it accepts what it knows
 // without an answer of Vault, or 0 if it does not say. Until it reports, the use that it may have
-// seen is unknown. A poll without a boot is taken for one of the start that was heard from last. Heard returns the
-// start to which the poll belongs, and whether it is new, or the first since a clean stop: then Save must
+// seen is unknown. A poll without a boot is taken for one of the run that was heard from last. Heard returns the
+// run to which the poll belongs, and whether it is new, or the first since a clean stop: then Save must
 // follow before the answer, or a crash would make it unknown. Otherwise there is something to store only once in
 // seenEvery.
-func (r *Reports) Heard(runID Run, maxStale time.Duration, now time.Time) (start Run, fresh bool) {
+func (r *Reports) Heard(runID Run, maxStale time.Duration, now time.Time) (found Run, fresh bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	start, fresh = r.find(runID, now)
-	b := r.runs[start]
-	r.seen(start, b, now)
+	found, fresh = r.find(runID, now)
+	b := r.runs[found]
+	r.seen(found, b, now)
 	if seconds := int64(maxStale / time.Second); seconds != b.MaxStale {
 		b.MaxStale, r.dirty = seconds, true
 	}
 	if now.Sub(b.stored) >= seenEvery || r.exact {
 		r.dirty, r.closing = true, false
 	}
-	return start, fresh || r.exact
+	return found, fresh || r.exact
 }
 
-// SignOff records that a start has ended: it accepts nothing more, and has reported all.
+// SignOff records that a run has ended: it accepts nothing more, and has reported all.
 func (r *Reports) SignOff(runID Run) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -129,7 +129,7 @@ func (r *Reports) SignOff(runID Run) {
 	}
 }
 
-// Replace records that a verifier goes on under another boot because it has lost uses.
+// Replace records that a verifier goes on as another run because it has lost uses.
 func (r *Reports) Replace(former Run, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -176,16 +176,16 @@ func (r *Reports) heardUnnamed(callerName string, now time.Time) (fresh bool) {
 	return true
 }
 
-// seen records that a start was heard from now.
+// seen records that a run was heard from now.
 func (r *Reports) seen(runID Run, b *run, now time.Time) {
 	b.Heard = clock.Later(b.Heard, now)
 	b.caller.heard = clock.Later(b.caller.heard, now)
 	r.latest[runID.ID] = runID.Boot
 }
 
-// find returns the start to which a request belongs, and adds it if it is new. A verifier may
+// find returns the run to which a request belongs, and adds it if it is new. A verifier may
 // leave out its boot when it polls, but not when it reports.
-func (r *Reports) find(runID Run, now time.Time) (start Run, fresh bool) {
+func (r *Reports) find(runID Run, now time.Time) (found Run, fresh bool) {
 	if r.runs[runID] != nil {
 		return runID, false
 	}
@@ -207,18 +207,18 @@ func (r *Reports) find(runID Run, now time.Time) (start Run, fresh bool) {
 	return runID, true
 }
 
-// add remembers a start.
+// add remembers a run.
 func (r *Reports) add(runID Run, b *run) {
 	if r.callers[runID.Caller] == nil {
 		r.callers[runID.Caller] = &caller{}
 	}
 	b.caller = r.callers[runID.Caller]
-	b.caller.starts++
+	b.caller.runs++
 	b.caller.heard = clock.Later(b.caller.heard, b.heardUntil())
 	r.runs[runID], r.latest[runID.ID] = b, runID.Boot
 }
 
-// public returns what is known of a start.
+// public returns what is known of a run.
 func (r *Reports) public(runID Run, b *run) Verifier {
 	return Verifier{
 		Run: runID, LastSeen: b.Heard, HeardUntil: b.heardUntil(), ReportedThrough: b.Through, MaxStale: b.maxStale(r.latest[runID.ID] != runID.Boot),
@@ -243,8 +243,8 @@ func (r *Reports) Verifiers(now time.Time) []Verifier {
 	return all
 }
 
-// isPast reports whether a start that has not signed off is of no interest any more: it accepts
-// nothing from its memory, and another start of the verifier was heard from since, or none for
+// isPast reports whether a run that has not signed off is of no interest any more: it accepts
+// nothing from its memory, and another run of the verifier was heard from since, or none for
 // silentLife.
 func (r *Reports) isPast(runID Run, b *run, now time.Time) bool {
 	v := r.public(runID, b)
@@ -269,7 +269,7 @@ func (r *Reports) Others(now time.Time) []Verifier {
 
 // Accept records a report, and reports whether it is new. If it is, Accept has called
 // count, which must count the use in the report. A report that is too far behind the
-// highest one of its start counts as a repetition. through is the time up to which the
+// highest one of its run counts as a repetition. through is the time up to which the
 // report is complete, or zero if the verifier did not say. A time after now counts as now.
 func (r *Reports) Accept(runID Run, sequence uint64, through, now time.Time, count func()) (fresh bool) {
 	r.mu.Lock()
@@ -359,7 +359,7 @@ func (s Run) compare(other Run) int {
 	return cmp.Or(strings.Compare(s.ID.String(), other.ID.String()), strings.Compare(s.Boot, other.Boot))
 }
 
-// behind returns a text for people that says up to when a start has reported.
+// behind returns a text for people that says up to when a run has reported.
 func (r *Reports) behind(runID Run, b *run, now time.Time) string {
 	who := "a verifier that is not remembered any more, last heard from at " + clock.Stamp(b.Heard) + ","
 	if b != r.forgotten {

@@ -11,8 +11,8 @@ import (
 // Max is how many runs of verifiers are remembered.
 const Max = 1000
 
-// leastHeard returns the start to forget if there are too many. It is one of the caller
-// that has the most: the first in the order of compare. There must be at least one start.
+// leastHeard returns the run to forget if there are too many. It is one of the caller
+// that has the most: the first in the order of compare. There must be at least one run.
 func leastHeard[V any](all map[Run]V, compare func(a, b V) int) Run {
 	count, most := map[string]int{}, 0
 	for runID := range all {
@@ -50,12 +50,12 @@ func (r *Reports) makeRoom(now time.Time) {
 	}
 }
 
-// dropOldest forgets a start of the caller that has the most: the one that was silent longest.
+// dropOldest forgets a run of the caller that has the most: the one that was silent longest.
 func (r *Reports) dropOldest(now time.Time) {
 	r.drop(leastHeard(r.runs, func(a, b *run) int { return a.Heard.Compare(b.Heard) }), now)
 }
 
-// drop forgets a start.
+// drop forgets a run.
 func (r *Reports) drop(runID Run, now time.Time) {
 	b := r.runs[runID]
 	if !b.stopped {
@@ -65,7 +65,7 @@ func (r *Reports) drop(runID Run, now time.Time) {
 	if r.latest[runID.ID] == runID.Boot {
 		delete(r.latest, runID.ID)
 	}
-	if b.caller.starts--; b.caller.starts == 0 {
+	if b.caller.runs--; b.caller.runs == 0 {
 		delete(r.callers, runID.Caller)
 	}
 	r.dirty = true

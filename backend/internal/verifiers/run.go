@@ -10,7 +10,7 @@ import (
 
 const (
 	// window is how far the sequence of a late report may be behind the highest one of the
-	// same start.
+	// same run.
 	window = 128
 	// gapLife is how long a missing report is waited for.
 	gapLife = 15 * time.Minute
@@ -21,7 +21,7 @@ const (
 
 // run is what is known of one run of a verifier.
 type run struct {
-	// ID is the text that the verifier gives for this start. It is empty if it gives none.
+	// ID is the text that the verifier gives for this run. It is empty if it gives none.
 	ID string `json:"boot"`
 	// Highest is the highest sequence. Bit i of Seen is set if the sequence that is i lower
 	// was counted.
@@ -35,17 +35,17 @@ type run struct {
 	// the time up to which no report is missing.
 	Latest  time.Time `json:"through,omitzero"`
 	Through time.Time `json:"reported_through,omitzero"`
-	// Heard is when this start was last heard from. The stored value lags behind, by seenLag
+	// Heard is when this run was last heard from. The stored value lags behind, by seenLag
 	// at most.
 	Heard time.Time `json:"heard,omitzero"`
-	// HeardUntil is stored when the process stops: the latest time at which this start may have been
+	// HeardUntil is stored when the process stops: the latest time at which this run may have been
 	// heard from. While a process runs it is not there, and seenLag counts.
 	HeardUntil time.Time `json:"heard_until,omitzero"`
 	// MaxStale is in seconds, and 0 if the verifier does not say it.
 	MaxStale int64 `json:"max_stale,omitempty"`
 
 	// stored is the value of Heard that was stored last. perhaps is the latest time at which
-	// the start may have been heard from before a crash.
+	// the run may have been heard from before a crash.
 	stored, perhaps time.Time
 	// stopped is set once the verifier has signed off. Then it accepts nothing, and has
 	// reported all.
@@ -58,7 +58,7 @@ type run struct {
 func (b *run) heardUntil() time.Time { return clock.Later(b.Heard, b.perhaps) }
 
 // maxStale returns how long b accepts what it knows without an answer of Vault. replaced is set
-// if another start of the verifier was heard from since: one that does not say it then has the
+// if another run of the verifier was heard from since: one that does not say it then has the
 // default of sdk/verifier.
 func (b *run) maxStale(replaced bool) time.Duration {
 	switch {

@@ -118,7 +118,7 @@ func (v *storedVerifier) runs() []*run {
 	return v.Runs
 }
 
-// restore sets what is not stored of a start. If no bit of Seen is there, every report up to
+// restore sets what is not stored of a run. If no bit of Seen is there, every report up to
 // Highest has come or was given up.
 func (b *run) restore(now time.Time) {
 	b.stored, b.perhaps = b.Heard, clock.NoLater(now, cmp.Or(b.HeardUntil, b.Heard.Add(seenLag)))
@@ -154,7 +154,7 @@ func (r *Reports) Save(ctx context.Context, put func(ctx context.Context, data [
 	return nil
 }
 
-// Close makes the next Save also store until when each start may have been heard from. Then the next
+// Close makes the next Save also store until when each run may have been heard from. Then the next
 // process need not assume a later time. Call it before the last Save of a process.
 func (r *Reports) Close() {
 	r.mu.Lock()
@@ -195,7 +195,7 @@ func (r *Reports) Encode() ([]byte, error) {
 	}
 }
 
-// heard returns when any start was last heard from.
+// heard returns when any run was last heard from.
 func (r *Reports) heard() (last time.Time) {
 	for _, c := range r.callers {
 		last = clock.Later(last, c.heard)

@@ -22,7 +22,7 @@ type Key struct {
 	Since int64 `json:"s,omitempty"`
 	// Dropped is the highest version that was dropped because the record had become too large.
 	Dropped int `json:"x,omitempty"`
-	// Overlap is the hour until which a former version is accepted beside the current one. Its
+	// Overlap is the hour until which a previous version is accepted beside the current one. Its
 	// networks are kept until then.
 	Overlap int64 `json:"o,omitempty"`
 
@@ -57,7 +57,7 @@ func (s *Source) LastTime() time.Time {
 	return time.UnixMilli(s.LastUsed).UTC()
 }
 
-// Covers reports whether the first use of a version from a source needs no note: the record has
+// Covers reports whether the first use of a version from a source needs no journal entry: the record has
 // it, or misses so much of the version that it does not count as drained in any case.
 func (k *Key) Covers(number int, source string) bool {
 	if k == nil {
