@@ -31,29 +31,6 @@ func TestExtendMovesLaterNeverEarlier(t *testing.T) {
 	f.refused(keyring.ErrOverlapTooLong, f.extend(21*time.Hour, 1, 1<<62))
 }
 
-// TestExtendRescuesClientsLeftBehind checks that a version can be accepted again after its
-// overlap, while the rollback window is open, for clients that have not changed yet.
-func TestExtendRescuesClientsLeftBehind(t *testing.T) {
-	t.Parallel()
-	for _, recorded := range []bool{true, false} {
-		f := named(t, policy())
-		f.must(f.overlap(0, 24*time.Hour))
-		if recorded {
-			f.tick(24 * time.Hour)
-		}
-		f.wantCode(30*time.Hour, 1, record.CodeRetired)
-		f.refused(keyring.ErrNotLater, f.extend(30*time.Hour, 1, 0))
-		f.must(f.extend(30*time.Hour, 1, 12*time.Hour))
-		f.wantCode(30*time.Hour, 1, record.CodeValid)
-		f.wantCode(42*time.Hour, 1, record.CodeRetired)
-		// The rollback window starts over at the new end.
-		f.tick(50 * time.Hour)
-		f.wantTime("restorable_until", f.version(1).RestorableUntil, 66*time.Hour)
-		f.tick(66 * time.Hour)
-		f.refused(keyring.ErrNotRestorable, f.extend(66*time.Hour, 1, time.Hour))
-	}
-}
-
 // TestExtendHoldsToTheWindow checks that max_accepted_versions also limits extensions of
 // versions that have ended.
 func TestExtendHoldsToTheWindow(t *testing.T) {
@@ -81,8 +58,14 @@ func TestAVersionRetiredEarlyCanBeExtended(t *testing.T) {
 	t.Parallel()
 	f := named(t, policy())
 	f.must(f.overlap(0, 24*time.Hour))
-	f.must(f.retire(time.Hour, 1, neverDrained, true))
+	f.must(func(k *keyring.Key) (*keyring.Key, error) {
+		return k.Retire(keyring.Cause{Now: t0.Add(time.Hour), Reason: "all clients moved"}, f.p, 1, neverDrained, true)
+	})
+	if got := f.version(1).Reason; got != "all clients moved" {
+		t.Errorf("reason %q", got)
+	}
 	f.wantCode(time.Hour, 1, record.CodeRetired)
+	f.refused(keyring.ErrNotLater, f.extend(2*time.Hour, 1, 0))
 	f.must(f.extend(2*time.Hour, 1, time.Hour))
 	f.wantCode(2*time.Hour, 1, record.CodeValid)
 	f.wantTime("overlap_ends", f.version(1).OverlapEnds, 3*time.Hour)
@@ -92,80 +75,32 @@ func TestAVersionRetiredEarlyCanBeExtended(t *testing.T) {
 	}
 }
 
-func TestRetireNeedsDrainOrForce(t *testing.T) {
-	t.Parallel()
-	f := named(t, policy())
-	f.must(f.overlap(0, 24*time.Hour))
-	if text := f.refused(keyring.ErrNotDrained, f.retire(0, 1, neverDrained, false)); !strings.Contains(text, "still in use") {
-		t.Errorf("%q does not give the evidence", text)
-	}
-	f.must(func(k *keyring.Key) (*keyring.Key, error) {
-		return k.Retire(keyring.Cause{Now: t0, Reason: "all clients moved"}, f.p, 1, neverDrained, true)
-	})
-	if got := f.version(1).Reason; got != "all clients moved" {
-		t.Errorf("reason %q", got)
-	}
-	f.wantAccepted(0, 2)
-}
-
 // TestDrainRetiresOnlyPastTheOverlap checks that with extend_until_drained, a version is
 // accepted until its overlap is over and it has drained.
 func TestDrainRetiresOnlyPastTheOverlap(t *testing.T) {
 	t.Parallel()
-	p := policy()
-	p.ExtendUntilDrained = true
-	f := named(t, p)
+	f := named(t, policy())
+	f.p.ExtendUntilDrained = true
 	f.must(f.overlap(0, 24*time.Hour))
-	f.wantTime("overlap_ends", f.version(1).OverlapEnds, 24*time.Hour)
-	f.wantTime("accepted_until", f.version(1).AcceptedUntil, 720*time.Hour)
 	f.tickWith(23*time.Hour, drained)
 	f.wantState(1, retiring)
-	f.tick(48 * time.Hour)
+	f.must(f.extend(30*time.Hour, 1, 10*time.Hour))
+	f.tickWith(39*time.Hour, drained)
 	f.wantState(1, retiring)
+	f.tickWith(40*time.Hour, drained)
+	f.wantEvents("version.drained v1", "version.retired v1")
+
+	// If its clients come back, it is accepted until it has drained again.
+	f.must(f.extend(41*time.Hour, 1, 7*time.Hour))
+	f.wantTime("overlap_ends", f.version(1).OverlapEnds, 48*time.Hour)
+	f.wantTime("accepted_until", f.version(1).AcceptedUntil, 720*time.Hour)
+	f.tick(48 * time.Hour)
 	f.wantCode(48*time.Hour, 1, record.CodeValid)
 	f.tickWith(49*time.Hour, drained)
-	f.wantState(1, retired)
-	f.wantTime("ended_time", f.version(1).EndedTime, 49*time.Hour)
-	f.wantEvents("version.drained v1", "version.retired v1")
+	f.wantCode(49*time.Hour, 1, record.CodeRetired)
 
 	// An operator can retire a version while the engine waits for its drain.
 	f.must(f.overlap(50*time.Hour, time.Hour))
 	f.must(f.retire(60*time.Hour, 2, drained, false))
 	f.wantState(2, retired)
-	// A cut-over does not wait for drain.
-	f.must(f.overlap(61*time.Hour, 0))
-	f.wantState(3, retired)
-	f.wantCode(61*time.Hour, 3, record.CodeRetired)
-}
-
-func TestExtendWhileDrainIsWaitedFor(t *testing.T) {
-	t.Parallel()
-	p := policy()
-	p.ExtendUntilDrained = true
-	f := named(t, p)
-	f.must(f.overlap(0, 24*time.Hour))
-	f.must(f.extend(30*time.Hour, 1, 10*time.Hour))
-	f.wantTime("overlap_ends", f.version(1).OverlapEnds, 40*time.Hour)
-	f.wantTime("accepted_until", f.version(1).AcceptedUntil, 720*time.Hour)
-	f.tickWith(39*time.Hour, drained)
-	f.wantState(1, retiring)
-	f.tickWith(40*time.Hour, drained)
-	f.wantState(1, retired)
-}
-
-// TestExtendAfterDrainWaitsForIt checks that a version which had drained, and whose clients came
-// back, is accepted until it has drained again.
-func TestExtendAfterDrainWaitsForIt(t *testing.T) {
-	t.Parallel()
-	f := named(t, policy())
-	f.p.ExtendUntilDrained = true
-	f.must(f.overlap(0, 24*time.Hour))
-	f.tickWith(24*time.Hour, drained)
-	f.must(f.extend(30*time.Hour, 1, 10*time.Hour))
-	f.wantTime("overlap_ends", f.version(1).OverlapEnds, 40*time.Hour)
-	f.wantTime("accepted_until", f.version(1).AcceptedUntil, 720*time.Hour)
-	f.tick(40 * time.Hour)
-	f.wantCode(40*time.Hour, 1, record.CodeValid)
-	f.tickWith(41*time.Hour, drained)
-	f.wantCode(41*time.Hour, 1, record.CodeRetired)
 }

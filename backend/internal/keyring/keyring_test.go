@@ -230,6 +230,17 @@ func (f *fixture) wantTime(what string, got time.Time, want time.Duration) {
 	}
 }
 
+func (f *fixture) due(when time.Duration) time.Time {
+	return f.k.NextDue(t0.Add(when), f.p, neverDrained)
+}
+
+func (f *fixture) wantNothingDue(when time.Duration) {
+	f.Helper()
+	if due := f.due(when); !due.IsZero() {
+		f.Fatalf("after %s the key is due at %s, want never", when, due)
+	}
+}
+
 func (f *fixture) wantEvents(want ...string) {
 	f.Helper()
 	var got []string

@@ -21,6 +21,13 @@ func statesOf(k *keyring.Key, when time.Duration) string {
 	return strings.Join(states, " ")
 }
 
+func (f *fixture) wantStates(when time.Duration, want string) {
+	f.Helper()
+	if got := statesOf(f.k, when); got != want {
+		f.Errorf("after %s the versions are %s, want %s", when, got, want)
+	}
+}
+
 // TestWhatALeakEnds has a key whose versions 1 to 3 were made at 0h, 1h and 2h, with
 // overlaps of four hours. At 3h, an incident ends those that leaked, at once or after an
 // overlap.
@@ -62,9 +69,7 @@ func TestWhatALeakEnds(t *testing.T) {
 				return next, nil
 			})
 			f.tick(tt.after)
-			if got := statesOf(f.k, tt.after); got != tt.want {
-				t.Errorf("the versions are %s, want %s", got, tt.want)
-			}
+			f.wantStates(tt.after, tt.want)
 		})
 	}
 }
@@ -91,9 +96,7 @@ func TestNothingRevivesWhatLeaked(t *testing.T) {
 	f := named(t, policy())
 	f.k, _ = f.k.EndLeaked(at(0), f.p, keyring.Leak{Incident: "i.1", Since: t0, Overlap: time.Hour, Successor: &next})
 	f.must(f.retire(time.Minute, 1, neverDrained, true))
-	if got := statesOf(f.k, time.Minute); got != "compromised active" {
-		t.Errorf("retired by hand, the versions are %s", got)
-	}
+	f.wantStates(time.Minute, "compromised active")
 }
 
 // TestALeakKeepsWhatItSaid checks that the overlap which an incident sets is kept, even if
@@ -104,18 +107,12 @@ func TestALeakKeepsWhatItSaid(t *testing.T) {
 	next := material(9)
 	f := named(t, policy())
 	f.must(f.overlap(time.Hour, 9*time.Hour)) // version 2; version 1 is accepted until 10h
-	f.must(func(k *keyring.Key) (*keyring.Key, error) {
-		return k.Rotate(at(2*time.Hour), f.p, material(3), keyring.RotateOptions{ActivationDelay: time.Hour, EndOlder: true})
-	})
+	f.must(f.rotate(2*time.Hour, keyring.RotateOptions{ActivationDelay: time.Hour, EndOlder: true}))
 	f.k, _ = f.k.EndLeaked(at(150*time.Minute), f.p, keyring.Leak{Incident: "i.1", Versions: []int{2}, Overlap: time.Hour, Successor: &next})
-	if got := statesOf(f.k, 3*time.Hour); got != "retired retiring active" {
-		t.Errorf("version 3 was to end all others, 2 leaked and has an overlap: they are %s", got)
-	}
+	f.wantStates(3*time.Hour, "retired retiring active") // version 3 was to end all others
 
 	f = named(t, policy())
-	f.must(func(k *keyring.Key) (*keyring.Key, error) {
-		return k.Rotate(at(time.Hour), f.p, material(2), keyring.RotateOptions{Overlap: 4 * time.Hour, OverlapScopes: []string{"orders:read"}})
-	})
+	f.must(f.rotate(time.Hour, keyring.RotateOptions{Overlap: 4 * time.Hour, OverlapScopes: []string{"orders:read"}}))
 	f.k, _ = f.k.EndLeaked(at(2*time.Hour), f.p, keyring.Leak{Incident: "i.1", Versions: []int{1}, Overlap: time.Hour, Scopes: []string{"orders:*"}})
 	if v, _ := f.k.Version(1); fmt.Sprint(v.OverlapScopes) != "[orders:read]" {
 		t.Errorf("a version that leaked may do more than before: %v", v.OverlapScopes)
@@ -140,9 +137,7 @@ func TestALeakGivesNoScopesBack(t *testing.T) {
 		}
 	}
 	f.tickWith(3*time.Hour, drained)
-	if got := statesOf(f.k, 3*time.Hour); got != "compromised retiring active" {
-		t.Errorf("when all have drained, the versions are %s", got)
-	}
+	f.wantStates(3*time.Hour, "compromised retiring active")
 }
 
 // TestALeakAfterTheClockWasSetBack checks that an incident also ends versions that were
@@ -153,7 +148,5 @@ func TestALeakAfterTheClockWasSetBack(t *testing.T) {
 	f := named(t, policy())
 	f.must(f.overlap(time.Hour, 4*time.Hour))
 	f.k, _ = f.k.EndLeaked(at(now), f.p, keyring.Leak{Incident: "i.1", Since: t0.Add(now), Clock: t0.Add(now), Successor: &next})
-	if got := statesOf(f.k, time.Hour); got != "compromised compromised active" {
-		t.Errorf("the versions are %s", got)
-	}
+	f.wantStates(time.Hour, "compromised compromised active")
 }

@@ -75,7 +75,7 @@ func TestOverlappingLeases(t *testing.T) {
 		t.Fatal("a version goes on")
 	}
 	f.wantTime("the end of the last version", last, 210*time.Minute)
-	f.wantTime("due to be forgotten", f.k.NextDue(t0.Add(4*time.Hour), f.p, neverDrained), 210*time.Minute+keyring.LeasedKeepTime)
+	f.wantTime("due to be forgotten", f.due(4*time.Hour), 210*time.Minute+keyring.LeasedKeepTime)
 }
 
 func TestAnOldLeaseEndsBeforeItsOverlap(t *testing.T) {
@@ -84,9 +84,7 @@ func TestAnOldLeaseEndsBeforeItsOverlap(t *testing.T) {
 	f.must(f.overlap(30*time.Minute, 3*time.Hour))
 	f.k.Versions[1].ExpireTime = t0.Add(9 * time.Hour)
 	f.wantCode(time.Hour, 1, record.CodeExpired)
-	if due := f.k.NextDue(t0.Add(31*time.Minute), f.p, neverDrained); !due.Equal(t0.Add(time.Hour)) {
-		t.Errorf("due %s", due)
-	}
+	f.wantTime("due", f.due(31*time.Minute), time.Hour)
 	f.tick(5 * time.Hour) // past the overlap too
 	f.wantCode(5*time.Hour, 1, record.CodeExpired)
 	f.wantTime("ended_time", f.version(1).EndedTime, time.Hour)

@@ -114,7 +114,7 @@ func TestAUseThatAnOlderReleaseHasRecordedCounts(t *testing.T) {
 	f.k = f.k.Clone()
 	f.k.Versions[1].FirstUsedTime = t0.Add(time.Hour)
 	f.k = reload(t, f.k)
-	f.wantTime("what is due", f.k.NextDue(t0.Add(time.Hour), f.p, neverDrained), time.Hour)
+	f.wantTime("what is due", f.due(time.Hour), time.Hour)
 	f.tick(2 * time.Hour)
 	f.wantState(2, active)
 }

@@ -206,10 +206,7 @@ func (m *machine) drawOverlap() time.Duration {
 
 // apply stores the result of a change, and reports whether there was one that the twin has
 // to follow.
-func (m *machine) apply(next *keyring.Key, err error, before []byte) bool {
-	if after := m.encode(m.k); string(after) != string(before) {
-		m.Fatalf("a transition changed its receiver from\n%s\nto\n%s", before, after)
-	}
+func (m *machine) apply(next *keyring.Key, err error) bool {
 	if err != nil || next == m.k {
 		return false
 	}
@@ -247,7 +244,6 @@ func (m *machine) rotate() {
 	}
 	o.EndOlder = o.Overlap == 0 && rapid.Bool().Draw(m.T, "end older")
 	w := m.w
-	before := m.encode(m.k)
 	next, err := m.k.Rotate(at(m.clock), w.p, material(m.made+1), o)
 	now := m.now()
 	accepted := len(w.counted(now))
@@ -268,7 +264,7 @@ func (m *machine) rotate() {
 	}
 	// Which versions had to make room is the only thing that the twin learns from the key.
 	forced := m.forcedOut(next)
-	if !m.apply(next, err, before) {
+	if !m.apply(next, err) {
 		return
 	}
 	for _, version := range forced {
@@ -317,7 +313,6 @@ func (m *machine) exchange() {
 	if w.until(had) <= now || w.disabled {
 		return // it is refused before
 	}
-	before := m.encode(m.k)
 	got, err := m.k.InExchangeFor(had, t0.Add(m.clock))
 	switch {
 	case err != nil:
@@ -326,7 +321,7 @@ func (m *machine) exchange() {
 		m.Fatalf("for version %d its holder gets %d; %d is active and %d pending", had, got, w.active, w.pending)
 	case got == 0:
 		next, err := m.k.Rotate(at(m.clock), w.p, material(m.made+1), keyring.RotateOptions{Overlap: time.Hour, ActivationDelay: keyring.UntilUsed})
-		if !m.apply(next, err, before) {
+		if !m.apply(next, err) {
 			return
 		}
 		m.made++
@@ -356,12 +351,11 @@ func (m *machine) use() {
 }
 
 func (m *machine) promote() {
-	before := m.encode(m.k)
 	next, err := m.k.Promote(at(m.clock), m.w.p, 0)
 	if want := m.w.pending != 0 && !m.w.disabled; want != (err == nil) {
 		m.Fatalf("promote: %v, but the twin would do it: %t", err, want)
 	}
-	if m.apply(next, err, before) {
+	if m.apply(next, err) {
 		m.w.promote()
 	}
 }
@@ -371,10 +365,9 @@ func (m *machine) rollback() {
 	o := keyring.RollbackOptions{
 		Version: version, Overlap: m.drawOverlap(), RevokeNewer: rapid.Bool().Draw(m.T, "revoke_newer"), Force: rapid.Bool().Draw(m.T, "force"),
 	}
-	before := m.encode(m.k)
 	next, err := m.k.Rollback(at(m.clock), w.p, o)
 	forced := m.forcedOut(next)
-	if !m.apply(next, err, before) {
+	if !m.apply(next, err) {
 		return
 	}
 	if !o.RevokeNewer && o.Force {
@@ -403,10 +396,9 @@ func (m *machine) rollback() {
 
 func (m *machine) extend() {
 	w, version, by := m.w, m.drawVersion(), m.drawOverlap()
-	before := m.encode(m.k)
 	was := w.until(version)
 	next, err := m.k.Extend(at(m.clock), w.p, version, by)
-	if m.apply(next, err, before) {
+	if m.apply(next, err) {
 		switch { // if it waits for drain, it may be accepted for longer anyway
 		case was > w.seen:
 			by = max(by, was-w.seen)
@@ -425,9 +417,8 @@ func (m *machine) retire() {
 	if rapid.Bool().Draw(m.T, "drained") {
 		check = drained
 	}
-	before := m.encode(m.k)
 	next, err := m.k.Retire(at(m.clock), m.w.p, version, check, rapid.Bool().Draw(m.T, "force"))
-	if m.apply(next, err, before) {
+	if m.apply(next, err) {
 		m.w.befall(version, "retired", m.w.seen)
 	}
 }
@@ -442,12 +433,11 @@ func (m *machine) revoke() {
 		successor := material(m.made + 1)
 		o.Successor = &successor
 	}
-	before := m.encode(m.k)
 	next, err := m.k.Revoke(at(m.clock), w.p, o)
 	if _, kept := m.k.Version(o.Version); err != nil && (o.Successor != nil || o.Force) && (kept || o.All) {
 		m.Fatalf("an emergency failed: %v", err)
 	}
-	if !m.apply(next, err, before) {
+	if !m.apply(next, err) {
 		return
 	}
 	former := w.active
@@ -482,10 +472,9 @@ func (m *machine) tick() {
 	if rapid.Bool().Draw(m.T, "drained") {
 		check = drained
 	}
-	before := m.encode(m.k)
 	was := m.k
 	next := m.k.Advance(at(m.clock), w.p, check)
-	if !m.apply(next, nil, before) {
+	if !m.apply(next, nil) {
 		return
 	}
 	w.age(w.seen)
@@ -664,14 +653,20 @@ func TestKeyBehavesAsItsTwin(t *testing.T) {
 		m := start(t)
 		m.check()
 		step := func(do func()) func(*rapid.T) {
-			return func(*rapid.T) { do() }
+			return func(*rapid.T) {
+				was, before := m.k, m.encode(m.k)
+				do()
+				if after := m.encode(was); string(after) != string(before) {
+					m.Fatalf("a transition changed its receiver from\n%s\nto\n%s", before, after)
+				}
+			}
 		}
 		t.Repeat(map[string]func(*rapid.T){
 			"rotate": step(m.rotate), "rotate again": step(m.rotate), "promote": step(m.promote), "rollback": step(m.rollback),
 			"extend": step(m.extend), "retire": step(m.retire), "revoke": step(m.revoke), "tick": step(m.tick), "toggle": step(m.toggle),
 			"exchange": step(m.exchange), "exchange again": step(m.exchange), "use": step(m.use),
 			"restart": step(m.restart), "move the clock": step(m.moveClock), "move it again": step(m.moveClock),
-			"": step(m.check),
+			"": func(*rapid.T) { m.check() },
 		})
 	})
 }

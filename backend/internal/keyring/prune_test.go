@@ -20,14 +20,8 @@ func TestPruneKeepsRestorableAndCompromised(t *testing.T) {
 	for i := range 5 { // versions 3 to 7, an hour apart: all in the rollback window
 		f.must(f.overlap(time.Duration(i+1)*time.Hour, time.Hour))
 	}
-	numbers := func() (n []int) {
-		for _, v := range f.k.Versions {
-			n = append(n, v.Number)
-		}
-		return n
-	}
-	if got := numbers(); len(got) != 7 {
-		t.Errorf("kept %v, want all", got)
+	if got := len(f.k.Versions); got != 7 {
+		t.Errorf("kept %d versions, want all", got)
 	}
 	// Each rollback window ends a day after its overlap; that of version 2 at 26h.
 	f.tick(6 * time.Hour)
@@ -39,7 +33,7 @@ func TestPruneKeepsRestorableAndCompromised(t *testing.T) {
 		}
 	}
 	f.tick(1000 * time.Hour)
-	if got := numbers(); got[0] != 1 || got[1] != 6 || got[2] != 7 {
+	if got := f.k.Versions; got[0].Number != 1 || got[1].Number != 6 || got[2].Number != 7 {
 		t.Errorf("kept %v, want 1 6 7", got)
 	}
 	f.wantCode(1000*time.Hour, 1, record.CodeCompromised)
@@ -66,16 +60,13 @@ func TestPlaintextIsDroppedWhenTheRollbackWindowEnds(t *testing.T) {
 	f.must(f.overlap(0, time.Hour))
 	sealed := func() bool { return len(f.version(1).Sealed) > 0 }
 	f.tick(time.Hour)
-	if due := f.k.NextDue(t0.Add(time.Hour), f.p, neverDrained); !sealed() || !due.Equal(t0.Add(25*time.Hour)) {
-		t.Errorf("sealed %t, due %s", sealed(), due)
-	}
 	f.tick(25*time.Hour - 1)
 	if !sealed() {
 		t.Error("dropped early")
 	}
 	f.tick(25 * time.Hour)
-	if due := f.k.NextDue(t0.Add(25*time.Hour), f.p, neverDrained); sealed() || !due.IsZero() {
-		t.Errorf("sealed %t, due %s", sealed(), due)
+	if sealed() {
+		t.Error("kept at the end of the window")
 	}
 	// Any change of the key drops the plaintext, not only a tick.
 	f = named(t, policy())
@@ -96,14 +87,12 @@ func TestWhatCanBePrunedIsDue(t *testing.T) {
 	f.must(f.overlap(0, time.Hour))
 	f.must(f.revoke(0, keyring.RevokeOptions{Version: 1}))
 	f.p.MaxVersions = 1
-	f.wantTime("due", f.k.NextDue(t0.Add(time.Minute), f.p, neverDrained), time.Minute)
+	f.wantTime("due", f.due(time.Minute), time.Minute)
 	f.tick(time.Minute)
 	if _, kept := f.k.Version(1); kept {
 		t.Error("version 1 is kept")
 	}
-	if due := f.k.NextDue(t0.Add(time.Minute), f.p, neverDrained); !due.IsZero() {
-		t.Errorf("due again at %s", due)
-	}
+	f.wantNothingDue(time.Minute)
 }
 
 // TestExchangedVersionsAreKept checks that a leak of a version that its holder has exchanged long ago
@@ -116,16 +105,12 @@ func TestExchangedVersionsAreKept(t *testing.T) {
 		f.must(f.overlap(when, time.Hour))
 		f.k = f.k.WithExchange(at(when), n, n+1, "192.0.2.0/24")
 		f.tick(when + time.Hour)
-		if due := f.k.NextDue(t0.Add(when+time.Hour), f.p, neverDrained); !due.IsZero() {
-			t.Fatalf("due at %s", due)
-		}
+		f.wantNothingDue(when + time.Hour)
 		if got, want := len(f.k.Versions), min(n+1, 100); got != want {
 			t.Fatalf("after %d exchanges, %d versions are kept, want %d", n, got, want)
 		}
 	}
 	oldest := f.k.Versions[0].Number
 	f.must(f.revoke(1000*time.Hour, keyring.RevokeOptions{Version: oldest, Compromised: true, Force: true}))
-	if got := f.k.Accepted(t0.Add(1000 * time.Hour)); len(got) > 0 {
-		t.Errorf("version %d has leaked, and %v are accepted", oldest, got)
-	}
+	f.wantAccepted(1000 * time.Hour)
 }

@@ -3,7 +3,6 @@
 package keyring_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -14,13 +13,10 @@ import (
 
 func TestManyRotationsInOneRollbackWindowDoNotGrowAKeyForEver(t *testing.T) {
 	t.Parallel()
-	p := keyring.Policy{MaxOverlap: time.Hour, RollbackWindow: 24 * time.Hour, MaxAccepted: 3, MaxVersions: 10}
-	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	k := keyring.Create(keyring.Key{ID: "EXAMPLEkey01", Name: "billing", Role: "r"}, keyring.Cause{Now: now}, p, keyring.Material{Digest: digest(1), Sealed: []byte("1")})
+	k := named(t, policy()).k
 	const rotations = keyring.RetainLimit + 50
 	for i := range rotations {
-		now = now.Add(time.Second)
-		next, err := k.Rotate(keyring.Cause{Now: now}, p, keyring.Material{Digest: digest(i + 2), Sealed: []byte("x")}, keyring.RotateOptions{})
+		next, err := k.Rotate(at(time.Duration(i+1)*time.Second), policy(), material(i+2), keyring.RotateOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -65,11 +61,7 @@ func TestTheEntryOfAKeyFitsStorage(t *testing.T) {
 			}
 			k = next
 			k.Trim(false) // as each commit does; a worker has copied the events to the outboxes
-			data, err := json.Marshal(k)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if len(data) > keyring.EntryLimit {
+			if data := dump(t, k); len(data) > keyring.EntryLimit {
 				t.Fatalf("after %d rotations the entry has %d bytes", i+1, len(data))
 			}
 		}

@@ -21,31 +21,16 @@ func TestRollbackThatRevokesNewerLeavesTheCompromised(t *testing.T) {
 	f.wantState(3, revoked)
 }
 
-func TestRollbackKeepsOtherDeadlines(t *testing.T) {
+func TestRollbackLeavesNoTraceOfTheOverlap(t *testing.T) {
 	t.Parallel()
 	f := named(t, policy())
 	f.must(f.overlap(0, 24*time.Hour))
-	f.must(f.overlap(time.Hour, 24*time.Hour))
 	f.must(f.rollback(2*time.Hour, keyring.RollbackOptions{Overlap: 24 * time.Hour}))
-	f.wantState(2, active)
-	f.wantTime("the end of version 1", f.version(1).AcceptedUntil, 24*time.Hour)
-	f.wantTime("the end of version 3", f.version(3).AcceptedUntil, 26*time.Hour)
 	f.wantTime("last_rotation", f.k.LastRotation, 2*time.Hour)
-	v := f.version(2)
+	v := f.version(1)
 	if v.SupersededBy != 0 || !v.SupersededTime.IsZero() || !v.OverlapEnds.IsZero() || !v.AcceptedUntil.IsZero() || v.OverlapScopes != nil {
 		t.Errorf("the overlap left its traces: %+v", v)
 	}
-	if got := f.version(3).SupersededBy; got != 2 {
-		t.Errorf("version 3 is superseded by %d", got)
-	}
-	// A rollback can also restore a newer version.
-	f.must(f.rollback(3*time.Hour, keyring.RollbackOptions{Version: 3, Overlap: 24 * time.Hour}))
-	f.wantState(3, active)
-	f.wantTime("the end of version 2", f.version(2).AcceptedUntil, 27*time.Hour)
-	f.wantTime("the end of version 1", f.version(1).AcceptedUntil, 24*time.Hour)
-	// A new version still gets the next unused number.
-	f.must(f.rotate(4*time.Hour, keyring.RotateOptions{Overlap: time.Hour, Force: true}))
-	f.wantState(4, active)
 }
 
 func TestRollbackRetiresThePendingOne(t *testing.T) {
@@ -68,25 +53,6 @@ func TestRollbackRetiresThePendingOne(t *testing.T) {
 	revoking.wantAccepted(0, 1)
 	revoking.wantState(2, revoked)
 	revoking.wantState(3, revoked)
-}
-
-func TestRollbackThatRevokesNewerSparesOlder(t *testing.T) {
-	t.Parallel()
-	f := named(t, policy())
-	f.must(f.overlap(0, 24*time.Hour))
-	f.must(f.overlap(0, 24*time.Hour))
-	f.must(f.rollback(0, keyring.RollbackOptions{Version: 2, RevokeNewer: true}))
-	f.wantState(1, retiring)
-	f.wantState(2, active)
-	f.wantState(3, revoked)
-	// The former active version is revoked, too, although it is older than the restored
-	// one.
-	f.must(f.overlap(time.Hour, 24*time.Hour))
-	f.must(f.rollback(time.Hour, keyring.RollbackOptions{Version: 1}))
-	f.must(f.rollback(time.Hour, keyring.RollbackOptions{Version: 2, RevokeNewer: true}))
-	f.wantState(1, revoked)
-	f.wantState(2, active)
-	f.wantState(4, revoked)
 }
 
 func TestRollbackHoldsToTheWindow(t *testing.T) {

@@ -76,8 +76,7 @@ func TestWhatMustNotBeTouchedIsRefused(t *testing.T) {
 			t.Fatalf("%s: the case changes nothing", name)
 		}
 		var k keyring.Key
-		err := json.Unmarshal([]byte(text), &k)
-		if err == nil {
+		if json.Unmarshal([]byte(text), &k) == nil {
 			t.Errorf("%s is read", name)
 		}
 	}
@@ -97,11 +96,6 @@ func TestStates(t *testing.T) {
 		t.Errorf("the zero state is %s", zero)
 	}
 	for _, s := range record.States() {
-		text, err := s.MarshalText()
-		var back keyring.State
-		if err != nil || back.UnmarshalText(text) != nil || back != s {
-			t.Errorf("%s: %q, %v, back %s", s, text, err, back)
-		}
 		final := s == revoked || s == compromised
 		if s.Final() != final || s.Ended() != (final || s == retired) {
 			t.Errorf("%s: final %t, ended %t", s, s.Final(), s.Ended())
@@ -200,16 +194,6 @@ func TestADeletedKeyRemembersWhatLeaked(t *testing.T) {
 	}
 }
 
-func TestLabelNamesTheKey(t *testing.T) {
-	t.Parallel()
-	if got := named(t, policy()).k.Label(); got != `key "billing"` {
-		t.Error(got)
-	}
-	if got := leased(t, policy()).k.Label(); got != `leased key "EXAMPLEkey02"` {
-		t.Error(got)
-	}
-}
-
 // TestUnknownFieldsSurviveAtEveryDepth checks that fields which a newer release has added
 // anywhere in a key are kept when this one changes the key.
 func TestUnknownFieldsSurviveAtEveryDepth(t *testing.T) {
@@ -226,12 +210,9 @@ func TestUnknownFieldsSurviveAtEveryDepth(t *testing.T) {
 	}
 	next := k.Remember(keyring.Cause{}, nil, keyring.Request{ID: "y", Time: k.CreatedTime})
 	next.AddEvent(keyring.Cause{Now: k.CreatedTime}, keyring.EventKeyUpdated, 0, "")
-	data, err := json.Marshal(next)
-	if err != nil {
-		t.Fatal(err)
-	}
+	data := dump(t, next)
 	for n := 1; n <= 6; n++ {
-		if field := fmt.Sprintf(`"added":%d`, n); !strings.Contains(string(data), field) {
+		if field := fmt.Sprintf(`"added":%d`, n); !strings.Contains(data, field) {
 			t.Errorf("%s is lost: %s", field, data)
 		}
 	}

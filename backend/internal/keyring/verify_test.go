@@ -81,36 +81,16 @@ func TestVerdictIsTheSameBeforeAndAfterTheTick(t *testing.T) {
 	t.Parallel()
 	p := policy()
 	p.VersionTTL = 100 * time.Hour
-	draining := p
-	draining.ExtendUntilDrained = true
-	for name, tc := range map[string]struct {
-		make func() *fixture
-	}{
-		"overlaps": {func() *fixture {
-			f := named(t, p)
-			f.must(f.overlap(0, 24*time.Hour))
-			f.must(f.overlap(90*time.Hour, 24*time.Hour))
-			return f
-		}},
-		"drain": {func() *fixture {
-			f := named(t, draining)
-			f.must(f.overlap(0, 24*time.Hour))
-			return f
-		}},
-		"leases": {func() *fixture {
-			f := leased(t, p)
-			f.must(f.overlap(30*time.Minute, 5*time.Hour))
-			f.k.Versions[1].ExpireTime = t0.Add(90 * time.Minute)
-			return f
-		}},
-		"extension": {func() *fixture {
-			f := named(t, p)
-			f.must(f.overlap(0, 24*time.Hour))
-			f.must(f.extend(30*time.Hour, 1, 60*time.Hour))
-			return f
-		}},
-	} {
-		f := tc.make()
+	overlaps, drain, leases, extension := named(t, p), named(t, p), leased(t, p), named(t, p)
+	overlaps.must(overlaps.overlap(0, 24*time.Hour))
+	overlaps.must(overlaps.overlap(90*time.Hour, 24*time.Hour))
+	drain.p.ExtendUntilDrained = true
+	drain.must(drain.overlap(0, 24*time.Hour))
+	leases.must(leases.overlap(30*time.Minute, 5*time.Hour))
+	leases.k.Versions[1].ExpireTime = t0.Add(90 * time.Minute)
+	extension.must(extension.overlap(0, 24*time.Hour))
+	extension.must(extension.extend(30*time.Hour, 1, 60*time.Hour))
+	for name, f := range map[string]*fixture{"overlaps": overlaps, "drain": drain, "leases": leases, "extension": extension} {
 		limits := keyring.Limits{Scopes: []string{"read", "write"}, OverlapScopes: []string{"read"}}
 		for _, h := range []time.Duration{0, 1, 2, 5, 6, 10, 24, 30, 90, 100, 114, 190, 214, 720, 1000} {
 			for _, off := range []time.Duration{-time.Millisecond, 0, time.Millisecond} {
@@ -204,25 +184,19 @@ func TestOverlapScopes(t *testing.T) {
 		f.must(f.rollback(time.Hour, keyring.RollbackOptions{Overlap: time.Hour}))
 		want(t, scopes(f, limits, time.Hour, 1), "read", "write", "admin")
 	})
-	t.Run("of a rotation with a delay, at the promotion", func(t *testing.T) {
+	t.Run("of a rotation with a delay, at the promotion and after a restart", func(t *testing.T) {
 		t.Parallel()
-		f := named(t, p)
-		f.must(f.rotate(0, keyring.RotateOptions{Overlap: 24 * time.Hour, ActivationDelay: time.Hour, OverlapScopes: []string{"read"}}))
-		want(t, scopes(f, limits, 0, 1), "read", "write", "admin")
-		want(t, scopes(f, limits, 0, 2), "read", "write", "admin")
-		f.k = reload(t, f.k)
-		f.tick(time.Hour)
-		want(t, scopes(f, limits, time.Hour, 1), "read")
-	})
-	t.Run("none at all, after a restart too", func(t *testing.T) {
-		t.Parallel()
-		f := named(t, p)
-		f.must(f.rotate(0, keyring.RotateOptions{Overlap: 24 * time.Hour, ActivationDelay: time.Hour, OverlapScopes: []string{}}))
-		f.k = reload(t, f.k)
-		f.tick(time.Hour)
-		want(t, scopes(f, limits, time.Hour, 1))
-		f.k = reload(t, f.k)
-		want(t, scopes(f, limits, time.Hour, 1))
+		for _, planned := range [][]string{{"read"}, {}} {
+			f := named(t, p)
+			f.must(f.rotate(0, keyring.RotateOptions{Overlap: 24 * time.Hour, ActivationDelay: time.Hour, OverlapScopes: planned}))
+			want(t, scopes(f, limits, 0, 1), "read", "write", "admin")
+			want(t, scopes(f, limits, 0, 2), "read", "write", "admin")
+			f.k = reload(t, f.k)
+			f.tick(time.Hour)
+			want(t, scopes(f, limits, time.Hour, 1), planned...)
+			f.k = reload(t, f.k)
+			want(t, scopes(f, limits, time.Hour, 1), planned...)
+		}
 	})
 }
 
