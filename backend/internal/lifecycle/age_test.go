@@ -3,7 +3,6 @@
 package lifecycle_test
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -11,6 +10,12 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 )
+
+func rollback(w *world, id string) {
+	w.update(id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
+		return k.Rollback(keyring.Cause{Now: now}, r.Policy(), keyring.RollbackOptions{Overlap: r.OverlapPeriod})
+	})
+}
 
 // TestVersionTTLNeverLeavesAGap checks that a key has a successor before version_ttl ends
 // its active version, even if ticks are late, and whatever has delayed the rotation.
@@ -23,11 +28,6 @@ func TestVersionTTLNeverLeavesAGap(t *testing.T) {
 				change(r)
 			}
 		}
-	}
-	rollback := func(w *world, id string) {
-		w.update(id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
-			return k.Rollback(keyring.Cause{Now: now}, r.Policy(), keyring.RollbackOptions{Overlap: r.OverlapPeriod})
-		})
 	}
 	for name, c := range map[string]struct {
 		role func(*role.Role)
@@ -60,11 +60,7 @@ func TestVersionTTLNeverLeavesAGap(t *testing.T) {
 		}},
 		"a full window": {role: daily(25*time.Hour, func(r *role.Role) { r.MaxAcceptedVersions, r.MaxOverlapPeriod = 2, 72*time.Hour }), down: 20 * time.Hour, do: func(w *world, id string) {
 			// The new version lives until hour 45, the old one until hour 60.
-			w.update(id, func(k *keyring.Key, _ *role.Role, _ time.Time) (*keyring.Key, error) {
-				k = k.Clone()
-				k.Versions[0].ExpireTime = time.Time{}
-				return k, nil
-			})
+			w.edit(id, func(k *keyring.Key) { k.Versions[0].ExpireTime = time.Time{} })
 			w.rotate(id, lifecycle.RotateOverrides{Overlap: new(40 * time.Hour)})
 		}},
 	} {
@@ -73,10 +69,7 @@ func TestVersionTTLNeverLeavesAGap(t *testing.T) {
 			w := newWorld(t)
 			w.role("aging", c.role)
 			w.clock.Advance(7 * time.Second)
-			var ids []string
-			for i := range 10 {
-				ids = append(ids, w.create(lifecycle.Spec{Name: fmt.Sprintf("key-%d", i), Role: "aging"}).Key.ID)
-			}
+			ids := w.createMany("aging", 10)
 			w.clock.Advance(c.down)
 			if c.do != nil {
 				for _, id := range ids {
@@ -117,11 +110,7 @@ func TestAPendingVersionTakesThePlaceOfOneThatAgeHasEnded(t *testing.T) {
 	w.role("aging", func(r *role.Role) { r.RotationPeriod, r.VersionTTL = 0, 2*time.Hour })
 	id := w.create(lifecycle.Spec{Name: "a", Role: "aging"}).Key.ID
 	w.rotate(id, lifecycle.RotateOverrides{ActivationDelay: new(time.Hour)})
-	w.update(id, func(k *keyring.Key, _ *role.Role, now time.Time) (*keyring.Key, error) {
-		k = k.Clone()
-		k.Versions[1].PromoteAt = now.Add(6 * time.Hour)
-		return k, nil
-	})
+	w.edit(id, func(k *keyring.Key) { k.Versions[1].PromoteAt = start.Add(6 * time.Hour) })
 	w.run(2*time.Hour+time.Minute, nil)
 	w.expectStates(id, "1 retired, 2 active")
 }
@@ -134,9 +123,7 @@ func TestARollbackIsNotUndoneAtOnce(t *testing.T) {
 	w.role("aging", func(r *role.Role) { r.VersionTTL = 25 * time.Hour })
 	id := w.create(lifecycle.Spec{Name: "a", Role: "aging"}).Key.ID
 	w.run(24*time.Hour+20*time.Minute, nil)
-	w.update(id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
-		return k.Rollback(keyring.Cause{Now: now}, r.Policy(), keyring.RollbackOptions{Overlap: r.OverlapPeriod})
-	})
+	rollback(w, id)
 	w.run(19*time.Minute, nil)
 	w.expectStates(id, "1 active, 2 retiring")
 	w.run(3*time.Minute, nil)

@@ -3,11 +3,13 @@
 package lifecycle_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,10 +31,7 @@ func TestCatchUpAfterWeeks(t *testing.T) {
 	t.Parallel()
 	const keys = 120
 	w := newWorld(t)
-	var ids []string
-	for i := range keys {
-		ids = append(ids, w.create(lifecycle.Spec{Name: fmt.Sprintf("key-%03d", i)}).Key.ID)
-	}
+	ids := w.createMany("r", keys)
 	w.clock.Advance(3 * 7 * 24 * time.Hour)
 	w.crash()
 	first := w.clock.Now()
@@ -70,17 +69,8 @@ func TestCatchUpAfterWeeks(t *testing.T) {
 	// From then on, keys rotate as usual.
 	w.run(24*time.Hour, nil)
 	for _, id := range ids {
-		if k := w.key(id); k.Latest() != 3 {
-			t.Errorf("a day later %s has %d versions", k.Label(), k.Latest())
-		}
+		w.expectLatest(id, 3)
 	}
-}
-
-func (w *world) extend(id string, version int, by time.Duration) {
-	w.t.Helper()
-	w.update(id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
-		return k.Extend(keyring.Cause{Now: now}, r.Policy(), version, by)
-	})
 }
 
 // blocked returns a key whose rotation has waited for room since hour 34. Its version 1 is
@@ -92,12 +82,12 @@ func blocked(t *testing.T) (w *world, id string) {
 	id = w.create(lifecycle.Spec{Name: "a", Role: "narrow"}).Key.ID
 	w.run(10*time.Hour, nil)
 	w.rotate(id, lifecycle.RotateOverrides{})
-	w.extend(id, 1, 30*time.Hour)
+	w.update(id, func(k *keyring.Key, r *role.Role, now time.Time) (*keyring.Key, error) {
+		return k.Extend(keyring.Cause{Now: now}, r.Policy(), 1, 30*time.Hour)
+	})
 	w.run(25*time.Hour, func() { w.checkServed(id) })
 	w.expectStates(id, "1 retiring, 2 active")
-	if n := events(w.key(id), keyring.EventRotationBlocked); n != 1 {
-		t.Fatalf("rotation.blocked was recorded %d times", n)
-	}
+	w.expectEvents(id, keyring.EventRotationBlocked, 1)
 	return w, id
 }
 
@@ -105,9 +95,7 @@ func TestABlockedRotationGoesOnAsSoonAsThereIsRoom(t *testing.T) {
 	t.Parallel()
 	w, id := blocked(t)
 	w.run(4*time.Hour, nil)
-	if n := events(w.key(id), keyring.EventRotationBlocked); n != 1 {
-		t.Errorf("rotation.blocked was recorded %d times", n)
-	}
+	w.expectEvents(id, keyring.EventRotationBlocked, 1)
 	w.expectStates(id, "1 retiring, 2 active")
 	w.run(time.Hour, func() { w.checkServed(id) })
 	w.expectStates(id, "1 retired, 2 retiring, 3 active")
@@ -117,37 +105,25 @@ func TestABlockedRotationGoesOnAsSoonAsThereIsRoom(t *testing.T) {
 	}
 }
 
+// TestABlockedRotationGoesOnWhereSomebodyMakesRoom also changes the key again and again after
+// its minute in the due index has passed, and before a tick has come. Its rotation must not be
+// delayed by that.
 func TestABlockedRotationGoesOnWhereSomebodyMakesRoom(t *testing.T) {
 	t.Parallel()
-	w, id := blocked(t)
-	w.update(id, func(k *keyring.Key, _ *role.Role, now time.Time) (*keyring.Key, error) {
-		return k.Retire(keyring.Cause{Now: now}, keyring.Policy{}, 1, nil, true)
-	})
-	w.run(2*time.Minute, nil)
-	w.expectStates(id, "1 retired, 2 retiring, 3 active")
-	w.check()
-}
-
-// TestChangesDoNotPutOffARotationThatHasRoom changes a key again and again after its minute
-// in the due index has passed, and before a tick has come. Its rotation must not be delayed
-// by that.
-func TestChangesDoNotPutOffARotationThatHasRoom(t *testing.T) {
-	t.Parallel()
-	w, id := blocked(t)
-	w.update(id, func(k *keyring.Key, _ *role.Role, now time.Time) (*keyring.Key, error) {
-		return k.Retire(keyring.Cause{Now: now}, keyring.Policy{}, 1, nil, true)
-	})
-	for n := range 3 {
-		w.clock.Advance(65 * time.Second)
-		w.update(id, func(k *keyring.Key, _ *role.Role, _ time.Time) (*keyring.Key, error) {
-			changed := *k
-			changed.CustomMetadata = map[string]string{"note": fmt.Sprint(n)}
-			return &changed, nil
+	for changes, wait := range map[int]time.Duration{0: 2 * time.Minute, 3: 0} {
+		w, id := blocked(t)
+		w.update(id, func(k *keyring.Key, _ *role.Role, now time.Time) (*keyring.Key, error) {
+			return k.Retire(keyring.Cause{Now: now}, keyring.Policy{}, 1, nil, true)
 		})
+		for n := range changes {
+			w.clock.Advance(65 * time.Second)
+			w.edit(id, func(k *keyring.Key) { k.CustomMetadata = map[string]string{"note": fmt.Sprint(n)} })
+		}
+		w.clock.Advance(wait)
+		w.mustTick()
+		w.expectStates(id, "1 retired, 2 retiring, 3 active")
+		w.check()
 	}
-	w.mustTick()
-	w.expectStates(id, "1 retired, 2 retiring, 3 active")
-	w.check()
 }
 
 // TestADuePromotionDoesNotBlockARotation checks that after an outage, a promotion that is
@@ -160,10 +136,8 @@ func TestADuePromotionDoesNotBlockARotation(t *testing.T) {
 	w.clock.Advance(30 * 24 * time.Hour)
 	w.crash()
 	w.run(2*time.Hour, func() { w.checkServed(id) })
-	k := w.key(id)
-	if n := events(k, keyring.EventRotationBlocked); n != 0 || k.Latest() != 3 {
-		t.Errorf("rotation.blocked was recorded %d times, and there are %d versions", n, k.Latest())
-	}
+	w.expectEvents(id, keyring.EventRotationBlocked, 0)
+	w.expectLatest(id, 3)
 }
 
 func TestWhatWasPutOffKeepsToTheWindow(t *testing.T) {
@@ -172,10 +146,7 @@ func TestWhatWasPutOffKeepsToTheWindow(t *testing.T) {
 	w.role("nightly", func(r *role.Role) {
 		r.RotationPeriod, r.RotationSchedule, r.RotationWindow = 0, "0 2 * * *", 2*time.Hour
 	})
-	var ids []string
-	for i := range 20 {
-		ids = append(ids, w.create(lifecycle.Spec{Name: fmt.Sprintf("key-%d", i), Role: "nightly"}).Key.ID)
-	}
+	ids := w.createMany("nightly", 20)
 	at := func(hour, minute int) {
 		t.Helper()
 		now := w.clock.Now()
@@ -253,13 +224,9 @@ func TestRequestIDs(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if got := w.key(id).Latest(); got != 2 {
-		t.Errorf("there are %d versions", got)
-	}
+	w.expectLatest(id, 2)
 	// Once the plaintext is gone, a repeated request still names the version.
-	if _, _, err := w.keeper.Revoke(t.Context(), id, keyring.RevokeOptions{Version: 2}, true, byTest()); err != nil {
-		t.Fatal(err)
-	}
+	w.revoke(id, keyring.RevokeOptions{Version: 2}, true)
 	if again := w.rotate(id, overrides); again.Version != 2 || again.Token != "" {
 		t.Errorf("after a revocation the replay named version %d, with a token: %v", again.Version, again.Token != "")
 	}
@@ -308,8 +275,7 @@ func TestConcurrentCreatesOfOneNameMakeOneKey(t *testing.T) {
 			}
 		}
 	})
-	var made, refused int
-	var mu sync.Mutex
+	var made, refused atomic.Int32
 	var all sync.WaitGroup
 	for i := range 16 {
 		all.Go(func() {
@@ -317,22 +283,19 @@ func TestConcurrentCreatesOfOneNameMakeOneKey(t *testing.T) {
 			if i%2 == 0 {
 				spec = lifecycle.Spec{Name: fmt.Sprintf("import-%d", i), Role: "r", ImportToken: importedToken}
 			}
-			_, err := w.keeper.Create(t.Context(), spec, byTest())
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
+			switch _, err := w.keeper.Create(t.Context(), spec, byTest()); {
 			case err == nil:
-				made++
+				made.Add(1)
 			case errors.Is(err, lifecycle.ErrExists) || errors.Is(err, lifecycle.ErrImported):
-				refused++
+				refused.Add(1)
 			default:
 				t.Error(err)
 			}
 		})
 	}
 	all.Wait()
-	if made != 2 || refused != 14 {
-		t.Errorf("%d were made and %d refused", made, refused)
+	if made.Load() != 2 || refused.Load() != 14 {
+		t.Errorf("%d were made and %d refused", made.Load(), refused.Load())
 	}
 	w.check()
 }
@@ -342,19 +305,13 @@ func TestConcurrentCreatesOfOneNameMakeOneKey(t *testing.T) {
 func TestConcurrentLifeOfOneName(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	stop := make(chan struct{})
+	ctx, stop := context.WithCancel(t.Context())
 	var ticks, all sync.WaitGroup
 	ticks.Go(func() {
-		for {
-			select {
-			case <-stop:
-				return
-			default:
-				w.clock.Advance(time.Second)
-				if err := w.tick(); err != nil {
-					t.Error(err)
-					return
-				}
+		for ctx.Err() == nil && !t.Failed() {
+			w.clock.Advance(time.Second)
+			if err := w.tick(); err != nil {
+				t.Error(err)
 			}
 		}
 	})
@@ -382,7 +339,7 @@ func TestConcurrentLifeOfOneName(t *testing.T) {
 		})
 	}
 	all.Wait()
-	close(stop)
+	stop()
 	ticks.Wait()
 	w.check()
 	w.create(lifecycle.Spec{Name: "same", ImportToken: importedToken})
@@ -394,15 +351,7 @@ func TestDisabledKeys(t *testing.T) {
 	w := newWorld(t)
 	id := w.create(lifecycle.Spec{Name: "a"}).Key.ID
 	w.rotate(id, lifecycle.RotateOverrides{})
-	disable := func(disabled bool) {
-		t.Helper()
-		w.update(id, func(k *keyring.Key, _ *role.Role, _ time.Time) (*keyring.Key, error) {
-			next := k.Clone()
-			next.Disabled = disabled
-			return next, nil
-		})
-	}
-	disable(true)
+	w.edit(id, func(k *keyring.Key) { k.Disabled = true })
 	// Its deadlines still hold, and it is not rotated.
 	w.run(10*24*time.Hour, nil)
 	w.expectStates(id, "1 retired, 2 active")
@@ -415,15 +364,11 @@ func TestDisabledKeys(t *testing.T) {
 		t.Errorf("Rotate = %v", err)
 	}
 	// Once the key is enabled, one overdue rotation happens, and the next one a day later.
-	disable(false)
+	w.edit(id, func(k *keyring.Key) { k.Disabled = false })
 	w.run(2*time.Hour, func() { w.checkServed(id) })
-	if got := w.key(id).Latest(); got != 3 {
-		t.Errorf("after enabling there are %d versions", got)
-	}
+	w.expectLatest(id, 3)
 	w.run(24*time.Hour, nil)
-	if got := w.key(id).Latest(); got != 4 {
-		t.Errorf("a day later there are %d versions", got)
-	}
+	w.expectLatest(id, 4)
 	w.check()
 }
 
@@ -482,9 +427,7 @@ func TestAJobRotatesEachKeyOnce(t *testing.T) {
 	if changed, _, err := w.keeper.RotateForJob(t.Context(), id, "job-2", byTest(), lifecycle.RotateOverrides{}); err != nil || !changed {
 		t.Errorf("another job: %v, %v", changed, err)
 	}
-	if got := w.key(id).Latest(); got != 3 {
-		t.Errorf("there are %d versions", got)
-	}
+	w.expectLatest(id, 3)
 	leased := w.create(lifecycle.Spec{Lease: &keyring.Lease{}, ExpireTime: start.Add(time.Hour)}).Key.ID
 	if changed, _, err := w.keeper.RotateForJob(t.Context(), leased, "job-2", byTest(), lifecycle.RotateOverrides{}); err != nil || changed {
 		t.Errorf("a leased key: %v, %v", changed, err)
@@ -531,9 +474,7 @@ func TestAPostponedKeyIsTakenUpAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.run(2*time.Hour, func() { w.checkServed(id) })
-	if got := w.key(id).Latest(); got != 2 {
-		t.Errorf("there are %d versions", got)
-	}
+	w.expectLatest(id, 2)
 	w.check()
 	if left := w.memory.Paths("due/"); len(left) != 1 {
 		t.Errorf("filed are %q", left)
@@ -547,18 +488,8 @@ func TestRefileFindsLostKeys(t *testing.T) {
 	w := newWorld(t)
 	living := w.create(lifecycle.Spec{Name: "living"}).Key.ID
 	gone := w.create(lifecycle.Spec{Name: "gone"}).Key.ID
-	w.faulty.Inject(storetest.Fault{At: 5, WritesOnly: true, Rest: true})
-	_ = w.keeper.Delete(t.Context(), gone, byTest())
-	w.crash()
-	if k := w.key(gone); k == nil || k.Cleanup == nil {
-		t.Fatalf("the deletion is not half done: %+v", k)
-	}
-	for _, path := range append(w.memory.Paths("due/"), w.memory.Paths("dueh/")...) {
-		if err := w.memory.Delete(t.Context(), path); err != nil {
-			t.Fatal(err)
-		}
-	}
-	w.crash()
+	w.deleteHalf(gone)
+	w.loseDueIndex()
 	w.clock.Advance(30 * time.Hour)
 	w.mustTick()
 	for _, id := range []string{living, gone, "nobody"} {
@@ -571,9 +502,7 @@ func TestRefileFindsLostKeys(t *testing.T) {
 		t.Errorf("filed twice: %v, %v", w.counting.Ops(), err)
 	}
 	w.run(2*time.Hour, func() { w.checkServed(living) })
-	if got := w.key(living).Latest(); got != 2 {
-		t.Errorf("there are %d versions", got)
-	}
+	w.expectLatest(living, 2)
 	if w.key(gone) != nil || w.has("name/gone") {
 		t.Error("the deletion was not finished")
 	}
@@ -630,9 +559,7 @@ func TestExtendUntilDrained(t *testing.T) {
 			use(2)
 			w.run(90*time.Minute, nil)
 			w.expectStates(id, "1 retired, 2 active")
-			if n := events(w.key(id), keyring.EventVersionDrained); n != 1 {
-				t.Errorf("version.drained was recorded %d times", n)
-			}
+			w.expectEvents(id, keyring.EventVersionDrained, 1)
 			continue
 		}
 		// A crash loses all uses. Within the quiet period, that does not count as drained.
@@ -650,7 +577,7 @@ func TestExtendUntilDrained(t *testing.T) {
 }
 
 // TestARoleThatIsGone checks that a key whose role is missing counts as damaged, and can be
-// deleted.
+// deleted. Deleting what is gone succeeds, too.
 func TestARoleThatIsGone(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -662,18 +589,9 @@ func TestARoleThatIsGone(t *testing.T) {
 	if !errors.Is(err, store.ErrDamaged) || !strings.Contains(err.Error(), `key "a"`) {
 		t.Errorf("Rotate = %v", err)
 	}
-	if err := w.keeper.Delete(t.Context(), id, byTest()); err != nil || w.key(id) != nil {
-		t.Errorf("Delete = %v", err)
-	}
-}
-
-func TestDeletingWhatIsGoneSucceeds(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	id := w.create(lifecycle.Spec{Name: "a"}).Key.ID
 	for range 3 {
-		if err := w.keeper.Delete(t.Context(), id, byTest()); err != nil {
-			t.Fatal(err)
+		if err := w.keeper.Delete(t.Context(), id, byTest()); err != nil || w.key(id) != nil {
+			t.Errorf("Delete = %v", err)
 		}
 	}
 	if _, err := w.keeper.Rotate(t.Context(), id, lifecycle.RotateOverrides{}, byTest()); !errors.Is(err, lifecycle.ErrNoKey) {
@@ -702,7 +620,5 @@ func TestRefileBringsBackWhatIsFiledTooLate(t *testing.T) {
 		t.Errorf("a key that is filed as it is due costs %d writes", n)
 	}
 	w.run(25*time.Hour, func() {})
-	if w.key(id).Latest() != 2 {
-		t.Errorf("a day later the key has version %d", w.key(id).Latest())
-	}
+	w.expectLatest(id, 2)
 }

@@ -30,17 +30,13 @@ func unread(t *testing.T, change func(*role.Role)) (w *world, o *outbox, id stri
 	return w, o, w.create(lifecycle.Spec{Name: "client"}).Key.ID
 }
 
-func (w *world) copyUnqueued(id string) {
+// handed copies the events of a key. It checks that the token of a version was handed to the
+// outbox, and is not stored with the key.
+func (w *world) handed(o *outbox, id string, version int) {
 	w.t.Helper()
 	if err := w.keeper.CopyUnqueued(w.t.Context(), id); err != nil {
 		w.t.Fatal(err)
 	}
-}
-
-// handed checks that the token of a version was handed to the outbox, and is not stored
-// with the key.
-func (w *world) handed(o *outbox, id string, version int) {
-	w.t.Helper()
 	made, err := w.keeper.Store.Unseal(id, version, o.offered[version])
 	if err != nil {
 		w.t.Fatalf("version %d was offered %d bytes: %v", version, len(o.offered[version]), err)
@@ -69,17 +65,14 @@ func mustJSON(t *testing.T, v any) []byte {
 func TestWhatIsNotKeptIsHandedOverAndForgotten(t *testing.T) {
 	t.Parallel()
 	w, o, id := unread(t, nil)
-	w.copyUnqueued(id)
 	w.handed(o, id, 1)
 	w.run(24*time.Hour+10*time.Minute, nil)
-	w.copyUnqueued(id)
 	w.expectStates(id, "1 retiring, 2 active")
 	w.handed(o, id, 2)
 	result := w.rotate(id, lifecycle.RotateOverrides{})
 	if result.Token == "" {
 		t.Error("a rotation by hand answers no key")
 	}
-	w.copyUnqueued(id)
 	w.handed(o, id, 3)
 }
 
@@ -91,18 +84,12 @@ func TestAHandoverStaysUntilItsEventIsCopied(t *testing.T) {
 	o.fails = errors.New("outbox is down")
 	w.run(24*time.Hour+10*time.Minute, nil)
 	for range 2 * keyring.UnqueuedLimit {
-		if err := w.keeper.Emit(t.Context(), id, "test", func(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
-			k.AddEvent(c, keyring.EventAnomalyDetected, 2, "")
-			return true
-		}); err != nil {
-			t.Fatal(err)
-		}
+		w.emit(id, 2, "", "")
 	}
 	w.crash()
 	w.tellTo(o)
 	w.run(time.Hour, nil)
 	o.fails = nil
-	w.copyUnqueued(id)
 	w.handed(o, id, 2)
 }
 
@@ -121,7 +108,6 @@ func TestARotationWaitsUntilSomebodyCanClaimTheKey(t *testing.T) {
 	o.nobody = ""
 	w.run(time.Hour, nil)
 	w.expectStates(id, "1 retiring, 2 active")
-	w.copyUnqueued(id)
 	w.handed(o, id, 2)
 	if k := w.key(id); k.Blocked != "" {
 		t.Errorf("still blocked by %q", k.Blocked)
@@ -139,9 +125,7 @@ func TestARotationWaitsWhereStorageDoesNotTellWhoCouldClaim(t *testing.T) {
 	o.unsure = errors.New("storage is down")
 	w.run(24*time.Hour, nil)
 	w.expectStates(id, "1 retired, 2 active")
-	if n := events(w.key(id), keyring.EventRotationBlocked); n != 0 {
-		t.Errorf("%d events tell of it", n)
-	}
+	w.expectEvents(id, keyring.EventRotationBlocked, 0)
 	o.unsure = nil
 	w.run(5*time.Minute, nil)
 	w.expectStates(id, "1 retired, 2 retiring, 3 active")
@@ -157,16 +141,13 @@ func TestAPromotionWaitsToo(t *testing.T) {
 	o.nobody = "the webhook is gone"
 	w.run(6*time.Hour, nil)
 	w.expectStates(id, "1 active, 2 pending")
-	if n := events(w.key(id), keyring.EventRotationBlocked); n != 1 {
-		t.Errorf("%d events tell of it", n)
-	}
+	w.expectEvents(id, keyring.EventRotationBlocked, 1)
 	if len(o.offered[2]) != 0 {
 		t.Error("it was offered before its time")
 	}
 	o.nobody = ""
 	w.run(65*time.Minute, nil)
 	w.expectStates(id, "1 retiring, 2 active")
-	w.copyUnqueued(id)
 	w.handed(o, id, 2)
 	w.run(30*time.Minute, nil)
 	w.expectStates(id, "1 retiring, 2 active") // and there is no additional rotation
@@ -186,13 +167,12 @@ func TestAVersionThatNobodyCouldClaimIsReplaced(t *testing.T) {
 		}
 		w.run(10*time.Hour, nil)
 		o.nobody = ""
+		w.expectStates(id, "1 retired, 2 active")
 		if !away {
-			w.expectStates(id, "1 retired, 2 active")
 			w.run(4*time.Hour, nil)
 			w.expectStates(id, "1 retired, 2 active") // and there is no additional rotation
 			continue
 		}
-		w.expectStates(id, "1 retired, 2 active")
 		if k := w.key(id); events(k, keyring.EventRotationBlocked) == 0 || !strings.Contains(k.Blocked, "the webhook is gone") {
 			t.Errorf("it is blocked by %q", k.Blocked)
 		}
@@ -200,7 +180,6 @@ func TestAVersionThatNobodyCouldClaimIsReplaced(t *testing.T) {
 		w.expectStates(id, "1 retired, 2 active, 3 pending")
 		w.run(2*time.Hour+time.Minute, nil)
 		w.expectStates(id, "1 retired, 2 retired, 3 active")
-		w.copyUnqueued(id)
 		w.handed(o, id, 3)
 		w.run(4*time.Hour, nil)
 		w.expectStates(id, "1 retired, 2 retired, 3 active")
@@ -225,7 +204,6 @@ func TestAVersionThatNobodyCouldClaimWaitsForNoWindow(t *testing.T) {
 	w.expectStates(id, "1 retired, 2 active, 3 pending")
 	w.run(2*time.Hour+time.Minute, nil)
 	w.expectStates(id, "1 retired, 2 retiring, 3 active")
-	w.copyUnqueued(id)
 	w.handed(o, id, 3)
 }
 
@@ -250,18 +228,8 @@ func TestNoHandoverIsPlaintext(t *testing.T) {
 	if !errors.Is(err, keyring.ErrTokenGone) {
 		t.Errorf("a rollback: %v", err)
 	}
-	for _, change := range []func(k *keyring.Key, p keyring.Policy, c keyring.Cause) (*keyring.Key, error){
-		func(k *keyring.Key, p keyring.Policy, c keyring.Cause) (*keyring.Key, error) {
-			return k.Revoke(c, p, keyring.RevokeOptions{Version: 1})
-		},
-		func(k *keyring.Key, p keyring.Policy, c keyring.Cause) (*keyring.Key, error) {
-			return k.Revoke(c, p, keyring.RevokeOptions{Version: 2, Compromised: true, Force: true})
-		},
-	} {
-		if err := transition(change)(w, id); err != nil {
-			t.Fatal(err)
-		}
-	}
+	w.revoke(id, keyring.RevokeOptions{Version: 1}, false)
+	w.revoke(id, keyring.RevokeOptions{Version: 2, Compromised: true, Force: true}, false)
 	if raw := mustJSON(t, w.stored(id)); bytes.Contains(raw, []byte(`"handover"`)) {
 		t.Errorf("an ended version is still to be handed over: %s", raw)
 	}
@@ -287,7 +255,6 @@ func TestNothingIsKeptForNobody(t *testing.T) {
 	if done, _, err := w.keeper.RotateForJob(t.Context(), id, "job", byTest(), lifecycle.RotateOverrides{}); !done || err != nil {
 		t.Errorf("a job: %v, %v", done, err)
 	}
-	w.copyUnqueued(id)
 	w.handed(o, id, 3)
 	// A leased key is answered to the holder of the lease.
 	leased := w.create(lifecycle.Spec{Lease: &keyring.Lease{EntityID: "e"}, ExpireTime: w.clock.Now().Add(time.Hour)})
@@ -300,10 +267,7 @@ func TestNothingIsKeptForNobody(t *testing.T) {
 // whether somebody could claim them.
 func TestARetrievableRoleAsksNobody(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	o := &outbox{nobody: "there is no webhook", unsure: errors.New("must not be asked")}
-	w.tellTo(o)
-	id := w.create(lifecycle.Spec{Name: "client"}).Key.ID
+	w, id := telling(t, &outbox{nobody: "there is no webhook", unsure: errors.New("must not be asked")})
 	w.run(24*time.Hour+10*time.Minute, nil)
 	w.expectStates(id, "1 retiring, 2 active")
 	if v, _ := w.key(id).Version(2); len(v.SealedForClaim) != 0 || len(v.Sealed) == 0 {
@@ -339,9 +303,7 @@ func TestNothingBlocksWhatIsNotThere(t *testing.T) {
 	if w.key(id).Blocked == "" {
 		t.Fatal("nothing was put off")
 	}
-	if _, _, err := w.keeper.Revoke(t.Context(), id, keyring.RevokeOptions{Version: 2}, false, byTest()); err != nil {
-		t.Fatal(err)
-	}
+	w.revoke(id, keyring.RevokeOptions{Version: 2}, false)
 	if k := w.key(id); k.Blocked != "" {
 		t.Errorf("still blocked by %q", k.Blocked)
 	}
@@ -388,9 +350,7 @@ func TestARevocationThatDoesNothingKeepsNothing(t *testing.T) {
 	t.Parallel()
 	w, _, id := unread(t, func(r *role.Role) { r.ActivationDelay, r.OverlapPeriod = 2*time.Hour, time.Hour })
 	w.run(27*time.Hour, nil)
-	if _, _, err := w.keeper.Revoke(t.Context(), id, keyring.RevokeOptions{Version: 1}, false, byTest()); err != nil {
-		t.Fatal(err)
-	}
+	w.revoke(id, keyring.RevokeOptions{Version: 1}, false)
 	w.run(22*time.Hour, nil)
 	w.expectStates(id, "1 revoked, 2 active, 3 pending")
 	w.role("r", func(r *role.Role) { r.ActivationDelay = 2 * time.Hour })

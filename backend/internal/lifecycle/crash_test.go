@@ -74,40 +74,64 @@ func remove(w *world, id string) error {
 
 const importedToken = "imported-0123456789"
 
+func imported(w *world) string {
+	return w.create(lifecycle.Spec{Name: "client", ImportToken: importedToken}).Key.ID
+}
+
+func anHourAfter(prepare func(*world) string) func(*world) string {
+	return func(w *world) string {
+		id := prepare(w)
+		w.clock.Advance(time.Hour)
+		w.mustTick()
+		return id
+	}
+}
+
+func creating(spec lifecycle.Spec) scenario {
+	return scenario{prepare: func(*world) string { return "" }, do: func(w *world, _ string) error {
+		result, err := w.keeper.Create(w.t.Context(), spec, byTest())
+		w.note(result)
+		return err
+	}}
+}
+
+func rotating(overrides lifecycle.RotateOverrides) scenario {
+	return scenario{prepare: fresh, do: func(w *world, id string) error {
+		result, err := w.keeper.Rotate(w.t.Context(), id, overrides, byTest())
+		w.note(result)
+		return err
+	}}
+}
+
+// deleteHalf lets the process crash in the middle of a deletion.
+func (w *world) deleteHalf(id string) {
+	w.t.Helper()
+	w.faulty.Inject(storetest.Fault{At: 5, WritesOnly: true, Rest: true})
+	_ = w.keeper.Delete(w.t.Context(), id, byTest())
+	w.crash()
+	if k := w.key(id); k == nil || k.Deleted.IsZero() || k.Cleanup == nil {
+		w.t.Fatalf("the deletion is not half done: %+v", k)
+	}
+}
+
+// loseDueIndex starts a new process on a storage without the due index.
+func (w *world) loseDueIndex() {
+	w.t.Helper()
+	for _, path := range append(w.memory.Paths("due/"), w.memory.Paths("dueh/")...) {
+		if err := w.memory.Delete(w.t.Context(), path); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	w.crash()
+}
+
 func scenarios() map[string]scenario {
 	minute := func(n int) *time.Duration { return new(time.Duration(n) * time.Minute) }
 	return map[string]scenario{
-		"create": {
-			prepare: func(*world) string { return "" },
-			do: func(w *world, _ string) error {
-				result, err := w.keeper.Create(w.t.Context(), lifecycle.Spec{Name: "client", Role: "r"}, byTest())
-				w.note(result)
-				return err
-			},
-		},
-		"import": {
-			prepare: func(*world) string { return "" },
-			do: func(w *world, _ string) error {
-				_, err := w.keeper.Create(w.t.Context(), lifecycle.Spec{Name: "client", Role: "r", ImportToken: importedToken}, byTest())
-				return err
-			},
-		},
-		"rotate": {
-			prepare: fresh,
-			do: func(w *world, id string) error {
-				result, err := w.keeper.Rotate(w.t.Context(), id, lifecycle.RotateOverrides{RequestID: "once"}, byTest())
-				w.note(result)
-				return err
-			},
-		},
-		"rotate with a delay": {
-			prepare: fresh,
-			do: func(w *world, id string) error {
-				result, err := w.keeper.Rotate(w.t.Context(), id, lifecycle.RotateOverrides{RequestID: "once", ActivationDelay: minute(30)}, byTest())
-				w.note(result)
-				return err
-			},
-		},
+		"create":              creating(lifecycle.Spec{Name: "client", Role: "r"}),
+		"import":              creating(lifecycle.Spec{Name: "client", Role: "r", ImportToken: importedToken}),
+		"rotate":              rotating(lifecycle.RotateOverrides{RequestID: "once"}),
+		"rotate with a delay": rotating(lifecycle.RotateOverrides{RequestID: "once", ActivationDelay: minute(30)}),
 		"promote": {
 			prepare: rotated(lifecycle.RotateOverrides{ActivationDelay: minute(60)}),
 			do: transition(func(k *keyring.Key, p keyring.Policy, c keyring.Cause) (*keyring.Key, error) {
@@ -160,32 +184,20 @@ func scenarios() map[string]scenario {
 			},
 			ends: true,
 		},
-		"delete": {prepare: fresh, do: remove, ends: true},
-		"delete an import": {
-			prepare: func(w *world) string {
-				return w.create(lifecycle.Spec{Name: "client", ImportToken: importedToken}).Key.ID
-			},
-			do: remove, ends: true,
-		},
+		"delete":           {prepare: fresh, do: remove, ends: true},
+		"delete an import": {prepare: imported, do: remove, ends: true},
 		"delete what leaked": {
 			prepare: func(w *world) string {
-				id := w.create(lifecycle.Spec{Name: "client", ImportToken: importedToken}).Key.ID
-				if _, _, err := w.keeper.Revoke(w.t.Context(), id, keyring.RevokeOptions{Version: 1, Compromised: true}, true, byTest()); err != nil {
-					w.t.Fatal(err)
-				}
+				id := imported(w)
+				w.revoke(id, keyring.RevokeOptions{Version: 1, Compromised: true}, true)
 				return id
 			},
 			do: remove, ends: true,
 		},
 		"finish a deletion": {
 			prepare: func(w *world) string {
-				id := w.create(lifecycle.Spec{Name: "client", ImportToken: importedToken}).Key.ID
-				w.faulty.Inject(storetest.Fault{At: 5, WritesOnly: true, Rest: true})
-				_ = w.keeper.Delete(w.t.Context(), id, byTest())
-				w.crash()
-				if k := w.key(id); k == nil || k.Deleted.IsZero() || k.Cleanup == nil {
-					w.t.Fatalf("the deletion is not half done: %+v", k)
-				}
+				id := imported(w)
+				w.deleteHalf(id)
 				return id
 			},
 			do: tickAt(2 * time.Minute), ends: true,
@@ -201,25 +213,9 @@ func scenarios() map[string]scenario {
 		"a tick rotates what waits": {prepare: fresh, do: tickAt(240 * time.Hour)},
 		"a tick promotes":           {prepare: rotated(lifecycle.RotateOverrides{ActivationDelay: minute(30)}), do: tickAt(40 * time.Minute)},
 		"a tick retires":            {prepare: rotated(lifecycle.RotateOverrides{}), do: tickAt(70 * time.Minute)},
-		"a tick drops plaintext": {
-			prepare: func(w *world) string {
-				id := rotated(lifecycle.RotateOverrides{})(w)
-				w.clock.Advance(time.Hour)
-				w.mustTick()
-				return id
-			},
-			do: tickAt(190 * time.Minute),
-		},
-		"a tick ends a lease": {prepare: leased, do: tickAt(time.Hour), ends: true},
-		"a tick forgets a lease": {
-			prepare: func(w *world) string {
-				id := leased(w)
-				w.clock.Advance(time.Hour)
-				w.mustTick()
-				return id
-			},
-			do: tickAt(25 * time.Hour), ends: true,
-		},
+		"a tick drops plaintext":    {prepare: anHourAfter(rotated(lifecycle.RotateOverrides{})), do: tickAt(190 * time.Minute)},
+		"a tick ends a lease":       {prepare: leased, do: tickAt(time.Hour), ends: true},
+		"a tick forgets a lease":    {prepare: anHourAfter(leased), do: tickAt(25 * time.Hour), ends: true},
 		"reschedule": {
 			prepare: func(w *world) string {
 				id := fresh(w)
@@ -231,12 +227,7 @@ func scenarios() map[string]scenario {
 		"refile": {
 			prepare: func(w *world) string {
 				id := fresh(w)
-				for _, path := range append(w.memory.Paths("due/"), w.memory.Paths("dueh/")...) {
-					if err := w.memory.Delete(w.t.Context(), path); err != nil {
-						w.t.Fatal(err)
-					}
-				}
-				w.crash()
+				w.loseDueIndex()
 				w.clock.Advance(25 * time.Hour)
 				w.mustTick()
 				if !w.keeper.Store.LostFromDueIndex(w.key(id).DueMinute) {

@@ -234,10 +234,7 @@ func TestEvidenceWhileManyEnd(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.role("r", func(r *role.Role) { r.RotationPeriod, r.MaxVersions = 0, 5 })
-	var ids []string
-	for i := range 5 {
-		ids = append(ids, w.create(lifecycle.Spec{Name: fmt.Sprintf("client-%d", i)}).Key.ID)
-	}
+	ids := w.createMany("r", 5)
 	ctx, stop := context.WithCancel(t.Context())
 	var makers, others sync.WaitGroup
 	for range 2 {

@@ -137,6 +137,15 @@ func (w *world) create(spec lifecycle.Spec) *lifecycle.Result {
 	return result
 }
 
+// createMany makes n keys of a role, and returns their ids.
+func (w *world) createMany(role string, n int) (ids []string) {
+	w.t.Helper()
+	for i := range n {
+		ids = append(ids, w.create(lifecycle.Spec{Name: fmt.Sprintf("key-%d", i), Role: role}).Key.ID)
+	}
+	return ids
+}
+
 func (w *world) note(result *lifecycle.Result) {
 	if result != nil && result.Token != "" {
 		w.issued = append(w.issued, result.Token)
@@ -156,6 +165,24 @@ func (w *world) rotate(id string, overrides lifecycle.RotateOverrides) *lifecycl
 func (w *world) update(id string, change lifecycle.Change) {
 	w.t.Helper()
 	if _, _, _, err := w.keeper.Update(w.t.Context(), id, change); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// edit changes the fields of a key without a transition.
+func (w *world) edit(id string, change func(*keyring.Key)) {
+	w.t.Helper()
+	w.update(id, func(k *keyring.Key, _ *role.Role, _ time.Time) (*keyring.Key, error) {
+		k = k.Clone()
+		change(k)
+		return k, nil
+	})
+}
+
+func (w *world) revoke(id string, o keyring.RevokeOptions, successor bool) {
+	w.t.Helper()
+	_, _, err := w.keeper.Revoke(w.t.Context(), id, o, successor, byTest())
+	if err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -297,9 +324,7 @@ func (w *world) check() {
 	w.t.Helper()
 	for _, id := range w.ids() {
 		k := w.stored(id)
-		if err := w.checkIndexed(k); err != nil {
-			w.t.Error(err)
-		}
+		w.checkIndexed(k)
 		if !k.Deleted.IsZero() {
 			continue
 		}
@@ -323,27 +348,18 @@ func (w *world) check() {
 }
 
 // checkIndexed checks that a key has its entry in the due index.
-func (w *world) checkIndexed(k *keyring.Key) error {
+func (w *world) checkIndexed(k *keyring.Key) {
 	if k.DueMinute == 0 {
-		return nil
+		return
 	}
 	if !w.has(fmt.Sprintf("due/%08d/%s", k.DueMinute, k.ID)) {
-		return fmt.Errorf("%s (%s) is not filed in its minute, %d", k.Label(), k.ID, k.DueMinute)
+		w.t.Errorf("%s (%s) is not filed in its minute, %d", k.Label(), k.ID, k.DueMinute)
 	}
 	entry, err := w.memory.Get(w.t.Context(), fmt.Sprintf("dueh/%06d", k.DueMinute/60))
-	if err != nil {
-		return err
-	}
 	var bits uint64
-	if entry != nil {
-		if err := json.Unmarshal(entry.Value, &bits); err != nil {
-			return err
-		}
+	if err != nil || entry == nil || json.Unmarshal(entry.Value, &bits) != nil || bits&(1<<uint(k.DueMinute%60)) == 0 {
+		w.t.Errorf("the minute of %s (%s) is not marked: %v", k.Label(), k.ID, err)
 	}
-	if bits&(1<<uint(k.DueMinute%60)) == 0 {
-		return fmt.Errorf("the minute of %s (%s) is not marked", k.Label(), k.ID)
-	}
-	return nil
 }
 
 // checkServed checks rule 1 of the design for a key: it has an active version, which is
@@ -390,6 +406,20 @@ func (w *world) expectStates(id, want string) {
 	w.t.Helper()
 	if got := w.states(id); got != want {
 		w.t.Errorf("versions are %q, want %q", got, want)
+	}
+}
+
+func (w *world) expectLatest(id string, want int) {
+	w.t.Helper()
+	if k := w.key(id); k.Latest() != want {
+		w.t.Errorf("%s is at version %d, want %d", k.Label(), k.Latest(), want)
+	}
+}
+
+func (w *world) expectEvents(id string, kind keyring.EventType, want int) {
+	w.t.Helper()
+	if n := events(w.key(id), kind); n != want {
+		w.t.Errorf("%s was recorded %d times, want %d", kind, n, want)
 	}
 }
 
@@ -495,9 +525,7 @@ func TestALeakedImportCannotComeBack(t *testing.T) {
 	w := newWorld(t)
 	const leaked = "imported-0123456789"
 	result := w.create(lifecycle.Spec{Name: "a", ImportToken: leaked})
-	if _, _, err := w.keeper.Revoke(t.Context(), result.Key.ID, keyring.RevokeOptions{Version: 1, Compromised: true, Force: true}, false, byTest()); err != nil {
-		t.Fatal(err)
-	}
+	w.revoke(result.Key.ID, keyring.RevokeOptions{Version: 1, Compromised: true, Force: true}, false)
 	if err := w.keeper.Delete(t.Context(), result.Key.ID, byTest()); err != nil {
 		t.Fatal(err)
 	}

@@ -4,7 +4,6 @@ package lifecycle_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
@@ -39,6 +38,27 @@ func (w *world) tellTo(o *outbox) {
 	w.keeper.Outbox = o
 }
 
+// telling returns a key in a world whose outbox is o.
+func telling(t *testing.T, o *outbox) (w *world, id string) {
+	t.Helper()
+	w = newWorld(t)
+	w.tellTo(o)
+	return w, fresh(w)
+}
+
+// emit adds an event to a key.
+func (w *world) emit(id string, version int, reason, detail string) {
+	w.t.Helper()
+	err := w.keeper.Emit(w.t.Context(), id, "test", func(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
+		c.Reason = reason
+		k.AddEvent(c, keyring.EventAnomalyDetected, version, detail)
+		return true
+	})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
 func (o *outbox) Claimable(context.Context, *keyring.Key) (bool, string, error) {
 	return o.nobody == "", o.nobody, o.unsure
 }
@@ -68,10 +88,8 @@ func (o *outbox) Copy(_ context.Context, k *keyring.Key, events []keyring.Event)
 // reported in order.
 func TestWhatCannotBeToldHoldsNoTransitionUp(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
 	o := &outbox{fails: errors.New("outbox is down")}
-	w.tellTo(o)
-	id := w.create(lifecycle.Spec{Name: "client"}).Key.ID
+	w, id := telling(t, o)
 	const days = 10
 	for day := 1; day <= days; day++ {
 		w.run(24*time.Hour+10*time.Minute, nil)
@@ -111,26 +129,13 @@ func TestWhatCannotBeToldHoldsNoTransitionUp(t *testing.T) {
 // last events if none can be copied, and counts the others, so that its entry stays small.
 func TestTheLastTransitionsAreToldWhereMoreIsOwedThanFits(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
 	o := &outbox{fails: errors.New("outbox is down")}
-	w.tellTo(o)
-	id := w.create(lifecycle.Spec{Name: "client"}).Key.ID
+	w, id := telling(t, o)
 	for i := range 500 {
-		reason := strings.Repeat("x", 256)
-		if err := w.keeper.Emit(t.Context(), id, "test", func(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
-			c.Reason = reason
-			k.AddEvent(c, keyring.EventAnomalyDetected, 1, strings.Repeat("y", i*4))
-			return true
-		}); err != nil {
-			t.Fatal(err)
-		}
+		w.emit(id, 1, strings.Repeat("x", 256), strings.Repeat("y", i*4))
 	}
 	k := w.key(id)
-	data, err := json.Marshal(k.Unqueued)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(k.Unqueued) > keyring.UnqueuedLimit || len(data) > keyring.UnqueuedBytes {
+	if data := mustJSON(t, k.Unqueued); len(k.Unqueued) > keyring.UnqueuedLimit || len(data) > keyring.UnqueuedBytes {
 		t.Errorf("%d events of %d bytes are owed", len(k.Unqueued), len(data))
 	}
 	if k.Unqueued[len(k.Unqueued)-1].Seq != k.EventSeq {
@@ -150,17 +155,10 @@ func TestTheLastTransitionsAreToldWhereMoreIsOwedThanFits(t *testing.T) {
 // faster than its events are copied. The requests that change it then copy them.
 func TestWhoChangesAKeyFasterThanItIsToldPays(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
 	o := &outbox{}
-	w.tellTo(o)
-	id := w.create(lifecycle.Spec{Name: "client"}).Key.ID
+	w, id := telling(t, o)
 	for range 3 * keyring.UnqueuedLimit {
-		if err := w.keeper.Emit(t.Context(), id, "test", func(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
-			k.AddEvent(c, keyring.EventAnomalyDetected, 1, "")
-			return true
-		}); err != nil {
-			t.Fatal(err)
-		}
+		w.emit(id, 1, "", "")
 	}
 	k := w.key(id)
 	if len(k.Unqueued) > keyring.UnqueuedLimit/2 {
@@ -179,17 +177,10 @@ func TestWhoChangesAKeyFasterThanItIsToldPays(t *testing.T) {
 // has copied for an hour, although no copy has failed.
 func TestWhatIsOnlyLateIsToldByTheNextTick(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
 	o := &outbox{}
-	w.tellTo(o)
-	id := w.create(lifecycle.Spec{Name: "client"}).Key.ID
+	w, id := telling(t, o)
 	w.clock.Advance(time.Hour)
-	if err := w.keeper.Emit(t.Context(), id, "test", func(k *keyring.Key, _ *role.Role, c keyring.Cause) bool {
-		k.AddEvent(c, keyring.EventAnomalyDetected, 1, "")
-		return true
-	}); err != nil {
-		t.Fatal(err)
-	}
+	w.emit(id, 1, "", "")
 	w.run(2*time.Minute, nil)
 	if k := w.key(id); len(k.Unqueued) != 0 {
 		t.Errorf("%d events are owed two minutes later", len(k.Unqueued))
@@ -200,10 +191,8 @@ func TestWhatIsOnlyLateIsToldByTheNextTick(t *testing.T) {
 // be copied. The name can be used again before that.
 func TestADeletionIsToldOnceItCanBe(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
 	o := &outbox{fails: errors.New("outbox is down")}
-	w.tellTo(o)
-	id := w.create(lifecycle.Spec{Name: "client"}).Key.ID
+	w, id := telling(t, o)
 	if err := remove(w, id); err != nil {
 		t.Fatal(err)
 	}
