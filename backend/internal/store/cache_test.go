@@ -7,13 +7,12 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
 // gate blocks the first operation that matches until it is opened.
@@ -32,6 +31,20 @@ func (g *gate) hold(want storetest.Op) func(storetest.Op) {
 				close(g.reached)
 				<-g.open
 			})
+		}
+	}
+}
+
+// upTo runs do in the background until it reaches a gate. finish opens the gate, and waits for it.
+func (w *world) upTo(g *gate, do func() error) (finish func()) {
+	done := make(chan error)
+	go func() { done <- do() }()
+	<-g.reached
+	return func() {
+		w.t.Helper()
+		close(g.open)
+		if err := <-done; err != nil {
+			w.t.Fatal(err)
 		}
 	}
 }
@@ -94,58 +107,29 @@ func TestAReaderThatOverlapsAWriterLeavesNothingStale(t *testing.T) {
 	}
 }
 
-// TestAReaderThatOverlapsADeletion checks the same for a key that is deleted.
-func TestAReaderThatOverlapsADeletion(t *testing.T) {
+// TestAReaderThatIsOvertakenLeavesNothingStale checks the same for a key that is deleted during
+// the read, and for one that another node replaces.
+func TestAReaderThatIsOvertakenLeavesNothingStale(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	k := w.create("a", minutes(5))
-	w.restart()
-	reader := newGate()
-	w.faulty.After(reader.hold(storetest.Op{Kind: storetest.Get, Path: "key/a"}))
-	read := make(chan struct{})
-	go func() {
-		defer close(read)
-		if _, err := w.store.Key(t.Context(), "a"); err != nil {
-			t.Error(err)
-		}
-	}()
-	<-reader.reached
-	tomb := k.Tombstone(keyring.Cause{Now: start}, w.store.Cleanup(k))
-	if err := w.store.CommitKey(t.Context(), k, tomb, start); err != nil {
-		t.Fatal(err)
+	overtaken := func(by func(*world, *keyring.Key)) *keyring.Key {
+		w := newWorld(t)
+		k := w.create("a", minutes(5))
+		w.restart()
+		reader := newGate()
+		w.faulty.After(reader.hold(storetest.Op{Kind: storetest.Get, Path: "key/a"}))
+		finish := w.upTo(reader, func() error { _, err := w.store.Key(t.Context(), "a"); return err })
+		by(w, k)
+		finish()
+		return w.key("a")
 	}
-	if err := w.store.FinishDelete(t.Context(), tomb); err != nil {
-		t.Fatal(err)
-	}
-	close(reader.open)
-	<-read
-	if got := w.key("a"); got != nil {
+	if got := overtaken((*world).remove); got != nil {
 		t.Errorf("the deleted key is still cached: %+v", got)
 	}
-}
-
-// TestInvalidationUnderARead checks that a value is not cached if another node has replaced
-// it during the read.
-func TestInvalidationUnderARead(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	w.create("a", minutes(5))
-	w.restart()
-	reader := newGate()
-	w.faulty.After(reader.hold(storetest.Op{Kind: storetest.Get, Path: "key/a"}))
-	read := make(chan struct{})
-	go func() {
-		defer close(read)
-		if _, err := w.store.Key(t.Context(), "a"); err != nil {
-			t.Error(err)
-		}
-	}()
-	<-reader.reached
-	w.raw("key/a", strings.Replace(w.stored("key/a"), `"role":"r"`, `"role":"other"`, 1))
-	w.store.Invalidate("key/a")
-	close(reader.open)
-	<-read
-	if got := w.key("a"); got.Role != "other" {
+	replace := func(w *world, _ *keyring.Key) {
+		w.raw("key/a", strings.Replace(w.stored("key/a"), `"role":"r"`, `"role":"other"`, 1))
+		w.store.Invalidate("key/a")
+	}
+	if overtaken(replace).Role != "other" {
 		t.Error("the cache kept what another node had overwritten")
 	}
 }
@@ -159,10 +143,9 @@ func TestConcurrentReadersAndWriters(t *testing.T) {
 	for _, id := range ids {
 		w.create(id, minutes(5))
 	}
-	var mu sync.Mutex
-	written := map[string]int{}
 	var all sync.WaitGroup
 	for _, id := range ids {
+		var written atomic.Int64
 		all.Go(func() {
 			k := w.key(id)
 			for i := 1; i <= 200; i++ {
@@ -173,17 +156,13 @@ func TestConcurrentReadersAndWriters(t *testing.T) {
 					return
 				}
 				k = next
-				mu.Lock()
-				written[id] = i
-				mu.Unlock()
+				written.Store(int64(i))
 			}
 		})
 		for range 2 {
 			all.Go(func() {
 				for i := range 300 {
-					mu.Lock()
-					least := written[id]
-					mu.Unlock()
+					least := int(written.Load())
 					k, err := w.store.KeyByName(t.Context(), "name-"+id)
 					if err != nil || k == nil {
 						t.Errorf("KeyByName = %v, %v", k, err)
@@ -208,87 +187,28 @@ func TestConcurrentReadersAndWriters(t *testing.T) {
 // the paths from what the store has written.
 func TestInvalidateForgetsWhatTheStoreWrote(t *testing.T) {
 	t.Parallel()
-	imported := token.Sum("imported-elsewhere-1")
-	kinds := map[string]struct {
-		write func(w *world) error
-		// read returns what the store sees.
-		read func(w *world) (string, error)
-	}{
-		"key/": {
-			func(w *world) error { return w.store.CommitKey(w.t.Context(), nil, testKey("a"), minutes(5)) },
-			func(w *world) (string, error) {
-				k, err := w.store.Key(w.t.Context(), "a")
-				if k == nil {
-					return "none", err
-				}
-				return k.ID, err
-			},
-		},
-		"name/": {
-			func(w *world) error { return w.store.CommitKey(w.t.Context(), nil, testKey("a"), minutes(5)) },
-			func(w *world) (string, error) {
-				// The key itself stays, only its name is deleted.
-				k, err := w.store.KeyByName(w.t.Context(), "name-a")
-				if k == nil {
-					return "none", err
-				}
-				return k.ID, err
-			},
-		},
-		"imported/": {
-			func(w *world) error {
-				k := testKey("a")
-				k.Imported, k.Versions[0].Imported, k.Versions[0].Digest = true, true, imported
-				return w.store.CommitKey(w.t.Context(), nil, k, minutes(5))
-			},
-			func(w *world) (string, error) {
-				k, err := w.store.KeyByImport(w.t.Context(), imported, func() error { return nil })
-				if k == nil {
-					return "none", err
-				}
-				return k.ID, err
-			},
-		},
-		"role/": {
-			func(w *world) error { return w.store.PutRole(w.t.Context(), role.New("r")) },
-			func(w *world) (string, error) {
-				r, err := w.store.Role(w.t.Context(), "r")
-				if r == nil {
-					return "none", err
-				}
-				return r.Name, err
-			},
-		},
-	}
-	for kind, c := range kinds {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			w := newWorld(t)
-			if err := c.write(w); err != nil {
-				t.Fatal(err)
-			}
-			var path string
-			for _, op := range w.counting.Ops() {
-				if op.Kind == storetest.Put && strings.HasPrefix(op.Path, kind) {
-					path = op.Path
-				}
-			}
-			for range 2 { // the second time from the cache
-				if got, err := c.read(w); err != nil || got == "none" {
-					t.Fatalf("before: %q, %v", got, err)
-				}
-			}
-			if err := w.memory.Delete(t.Context(), path); err != nil {
-				t.Fatal(err)
-			}
-			if got, err := c.read(w); err != nil || got == "none" {
-				t.Fatalf("not cached: %q, %v", got, err)
-			}
-			w.store.Invalidate(path)
-			if got, err := c.read(w); err != nil || got != "none" {
-				t.Errorf("after the invalidation of %q: %q, %v", path, got, err)
-			}
-		})
+	for kind, found := range map[string]func(w *world) bool{
+		"key/":      func(w *world) bool { return w.key("a") != nil },
+		"name/":     func(w *world) bool { return w.owner("name-a") != "" },
+		"imported/": func(w *world) bool { return w.byImport("imported-elsewhere-1") != nil },
+		"role/":     func(w *world) bool { return w.role() != nil },
+	} {
+		w := newWorld(t)
+		w.putRole()
+		w.imported("a", "imported-elsewhere-1")
+		path := w.memory.Paths(kind)[0]
+		if !found(w) {
+			t.Fatalf("%q is not found", path)
+		}
+		if err := w.memory.Delete(t.Context(), path); err != nil {
+			t.Fatal(err)
+		}
+		if !found(w) {
+			t.Errorf("%q is not cached", path)
+		}
+		if w.store.Invalidate(path); found(w) {
+			t.Errorf("%q is found after its invalidation", path)
+		}
 	}
 }
 
@@ -299,19 +219,14 @@ func TestInvalidationOfAnotherNodesImport(t *testing.T) {
 	w := newWorld(t)
 	other := &world{t: t, clock: w.clock, memory: w.memory}
 	other.open()
-	imported := token.Sum("imported-elsewhere-2")
-	k, err := other.store.KeyByImport(t.Context(), imported, func() error { return nil })
-	if k != nil || err != nil {
-		t.Fatalf("KeyByImport = %v, %v", k, err)
+	const secret = "imported-elsewhere-2"
+	if k := other.byImport(secret); k != nil {
+		t.Fatalf("KeyByImport = %v", k)
 	}
 	if has, err := other.store.HasImports(t.Context()); has || err != nil {
 		t.Fatalf("HasImports = %v, %v", has, err)
 	}
-	n := testKey("a")
-	n.Imported, n.Versions[0].Imported, n.Versions[0].Digest = true, true, imported
-	if err := w.store.CommitKey(t.Context(), nil, n, minutes(5)); err != nil {
-		t.Fatal(err)
-	}
+	w.imported("a", secret)
 	for _, op := range w.counting.Ops() {
 		if op.Kind == storetest.Put {
 			other.store.Invalidate(op.Path)
@@ -320,8 +235,8 @@ func TestInvalidationOfAnotherNodesImport(t *testing.T) {
 	if has, err := other.store.HasImports(t.Context()); !has || err != nil {
 		t.Errorf("HasImports = %v, %v", has, err)
 	}
-	if k, err := other.store.KeyByImport(t.Context(), imported, func() error { return nil }); k == nil || err != nil {
-		t.Errorf("KeyByImport = %v, %v", k, err)
+	if other.byImport(secret) == nil {
+		t.Error("the import is not found")
 	}
 }
 
@@ -349,13 +264,11 @@ func TestConcurrentImportsAndLookups(t *testing.T) {
 	var all sync.WaitGroup
 	for i := range 8 {
 		all.Go(func() {
-			d := token.Sum(fmt.Sprintf("imported-elsewhere-%d", i))
-			k := testKey(fmt.Sprintf("k%d", i))
-			k.Imported, k.Versions[0].Imported, k.Versions[0].Digest = true, true, d
+			k := importedKey(fmt.Sprintf("k%d", i), fmt.Sprintf("imported-elsewhere-%d", i))
 			if err := w.store.CommitKey(t.Context(), nil, k, minutes(5)); err != nil {
 				t.Error(err)
 			}
-			if got, err := w.store.KeyByImport(t.Context(), d, func() error { return nil }); err != nil || got != k {
+			if got, err := w.store.KeyByImport(t.Context(), k.Versions[0].Digest, func() error { return nil }); err != nil || got != k {
 				t.Errorf("KeyByImport = %v, %v", got, err)
 			}
 		})

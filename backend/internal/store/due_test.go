@@ -149,9 +149,7 @@ func TestRestartInsideATick(t *testing.T) {
 	if err != nil || len(due) != 2 {
 		t.Fatalf("DueMinutes = %v, %v", due, err)
 	}
-	if _, err := w.store.DueIn(t.Context(), due[0]); err != nil {
-		t.Fatal(err)
-	}
+	w.dueIn(due[0])
 	again, err := w.store.DueMinutes(t.Context())
 	if err != nil || !slices.Equal(again, due) {
 		t.Errorf("after a tick that broke off, DueMinutes = %v, %v; want %v", again, err, due)
@@ -210,24 +208,16 @@ func TestAMarkerPerHour(t *testing.T) {
 	}
 	hour := start.Unix() / 3600
 	want := []string{fmt.Sprintf("dueh/%06d", hour), fmt.Sprintf("dueh/%06d", hour+1), fmt.Sprintf("dueh/%06d", hour+2)}
-	if got := w.memory.Paths("dueh/"); !slices.Equal(got, want) {
-		t.Fatalf("markers are %q, want %q", got, want)
-	}
 	// The marker of an hour is removed once the hour is over and all its keys were handled.
-	w.clock.Advance(59 * time.Minute)
-	w.tick()
-	if got := w.memory.Paths("dueh/"); !slices.Equal(got, want) {
-		t.Errorf("in the hour, markers are %q", got)
-	}
-	w.clock.Advance(time.Minute)
-	w.tick()
-	if got := w.memory.Paths("dueh/"); !slices.Equal(got, want[1:]) {
-		t.Errorf("after the hour, markers are %q", got)
+	for m := range 61 {
+		if got := w.memory.Paths("dueh/"); !slices.Equal(got, want[m/60:]) {
+			t.Fatalf("in minute %d markers are %q, want %q", m, got, want[m/60:])
+		}
+		w.clock.Advance(time.Minute)
+		w.tick()
 	}
 	w.clock.Advance(10 * time.Hour)
-	if _, err := w.store.DueMinutes(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	w.dueMinutes()
 	if err := w.store.RemoveMarkers(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -289,6 +279,14 @@ func TestMarkersWithOddNamesAreIgnored(t *testing.T) {
 	w.expectTick("a")
 }
 
+// createSlowly begins to store the key "slow" for minute 59, and holds it before it writes
+// its entry in the due index. goOn lets it finish.
+func (w *world) createSlowly() (goOn func()) {
+	g := newGate()
+	w.faulty.Before(g.hold(storetest.Op{Kind: storetest.Put, Path: fmt.Sprintf("due/%08d/slow", minuteOf(minutes(59)))}))
+	return w.upTo(g, func() error { return w.store.CommitKey(w.t.Context(), nil, testKey("slow"), minutes(59)) })
+}
+
 // TestAnEntryWrittenWhileItsMinuteIsClosed checks that an entry is found by the same tick
 // or the next one, at whatever point of the tick it is written.
 func TestAnEntryWrittenWhileItsMinuteIsClosed(t *testing.T) {
@@ -298,36 +296,19 @@ func TestAnEntryWrittenWhileItsMinuteIsClosed(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
 			w.create("other", minutes(59))
-			atPut, goOn := make(chan struct{}), make(chan struct{})
-			w.faulty.Before(func(op storetest.Op) {
-				if op.Kind == storetest.Put && strings.HasPrefix(op.Path, "due/") && strings.HasSuffix(op.Path, "/slow") {
-					close(atPut)
-					<-goOn
-				}
-			})
-			done := make(chan error)
-			go func() { done <- w.store.CommitKey(t.Context(), nil, testKey("slow"), minutes(59)) }()
-			<-atPut
+			goOn := w.createSlowly()
 			land := func(here string) {
 				if here == point {
-					close(goOn)
-					if err := <-done; err != nil {
-						t.Error(err)
-					}
+					goOn()
 				}
 			}
 			w.clock.Advance(60 * time.Minute)
-			var found []string
 			due, err := w.store.DueMinutes(t.Context())
 			if err != nil || len(due) != 1 {
 				t.Fatalf("DueMinutes = %v, %v", due, err)
 			}
 			land("before the list")
-			ids, err := w.store.DueIn(t.Context(), due[0])
-			if err != nil {
-				t.Fatal(err)
-			}
-			found = append(found, ids...)
+			found := w.dueIn(due[0])
 			land("after the list")
 			if err := w.store.MinuteDone(t.Context(), due[0]); err != nil {
 				t.Fatal(err)
@@ -357,16 +338,7 @@ func TestConcurrentSweepsOfAMarker(t *testing.T) {
 	w.create("a", minutes(59))
 	w.clock.Advance(30 * time.Minute)
 	w.restart()
-	atPut, goOn := make(chan struct{}), make(chan struct{})
-	w.faulty.Before(func(op storetest.Op) {
-		if op.Kind == storetest.Put && strings.HasSuffix(op.Path, "/slow") && strings.HasPrefix(op.Path, "due/") {
-			close(atPut)
-			<-goOn
-		}
-	})
-	created := make(chan error)
-	go func() { created <- w.store.CommitKey(t.Context(), nil, testKey("slow"), minutes(59)) }()
-	<-atPut
+	goOn := w.createSlowly()
 	w.clock.Advance(30 * time.Minute)
 	w.expectTick("a") // and the marker is gone
 	var sweeps sync.WaitGroup
@@ -377,10 +349,7 @@ func TestConcurrentSweepsOfAMarker(t *testing.T) {
 			}
 		})
 	}
-	close(goOn)
-	if err := <-created; err != nil {
-		t.Fatal(err)
-	}
+	goOn()
 	sweeps.Wait()
 	w.restart()
 	w.clock.Advance(time.Minute)
@@ -433,13 +402,7 @@ func TestLostFiling(t *testing.T) {
 	if lost() {
 		t.Error("lost, though the tick was only late")
 	}
-	due, err := w.store.DueMinutes(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := w.store.DueIn(t.Context(), due[0]); err != nil {
-		t.Fatal(err)
-	}
+	w.dueIn(w.dueMinutes()[0])
 	if lost() {
 		t.Error("lost while it was worked on")
 	}
@@ -491,29 +454,14 @@ func TestEveryFailureOfFiling(t *testing.T) {
 		w.faulty.Inject(fault)
 		err := w.store.CommitKey(t.Context(), k, k.Clone(), minutes(65))
 		w.faulty.Heal()
-		if !fault.Rest {
-			// The process goes on.
-			if err != nil {
-				w.commit(w.key("a"), minutes(65))
-			}
-		} else {
+		if fault.Rest {
 			w.restart()
+		} else if err != nil { // the process goes on
+			w.commit(w.key("a"), minutes(65))
 		}
 		want := w.key("a").DueMinute
 		w.clock.Advance(2 * time.Hour)
-		minutes, err := w.store.DueMinutes(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		found := false
-		for _, m := range minutes {
-			ids, err := w.store.DueIn(t.Context(), m)
-			if err != nil {
-				t.Fatal(err)
-			}
-			found = found || m == want && slices.Contains(ids, "a")
-		}
-		if !found {
+		if !slices.Contains(w.dueMinutes(), want) || !slices.Contains(w.dueIn(want), "a") {
 			t.Errorf("%v: the key says minute %d and is not there", fault, want)
 		}
 	}
@@ -527,9 +475,7 @@ func TestFilingFollowsTheClockBack(t *testing.T) {
 	w := newWorld(t)
 	w.create("before", minutes(3*60))
 	w.clock.Jump(365 * 24 * time.Hour)
-	if _, err := w.store.DueMinutes(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	w.dueMinutes()
 	ahead := w.create("ahead", w.clock.Now().Add(time.Hour))
 	w.clock.Jump(-365 * 24 * time.Hour)
 	k := w.create("after", minutes(60))

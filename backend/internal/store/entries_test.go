@@ -22,38 +22,26 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
-// addField adds a field to the JSON object at path.
-func (w *world) addField(path, name, value string) {
-	w.t.Helper()
-	w.raw(path, strings.Replace(w.stored(path), "{", fmt.Sprintf("{%q:%s,", name, value), 1))
-}
-
 // TestUnknownFieldsSurviveARewrite checks that an older release that rewrites an entry of a
 // newer one loses nothing.
 func TestUnknownFieldsSurviveARewrite(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.create("a", minutes(5))
-	if err := w.store.PutRole(t.Context(), role.New("r")); err != nil {
-		t.Fatal(err)
-	}
+	w.putRole()
 	if err := w.store.UpdateConfig(t.Context(), func(*store.Config) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	paths := []string{"mount/state", "config", "role/r", "key/a"}
 	for _, path := range paths {
-		w.addField(path, "from_the_future", `{"x":[1,"two"]}`)
+		w.raw(path, strings.Replace(w.stored(path), "{", `{"from_the_future":{"x":[1,"two"]},`, 1))
 	}
 	w.raw("key/a", strings.Replace(w.stored("key/a"), `"versions":[{`, `"versions":[{"also_new":7,`, 1))
 	w.restart()
 
 	// A rewrite of each.
 	w.commit(w.key("a"), minutes(90))
-	r, err := w.store.Role(t.Context(), "r")
-	if err != nil {
-		t.Fatal(err)
-	}
-	r = r.Clone()
+	r := w.role().Clone()
 	r.MaxVersions++
 	if err := w.store.PutRole(t.Context(), r); err != nil {
 		t.Fatal(err)
@@ -61,11 +49,7 @@ func TestUnknownFieldsSurviveARewrite(t *testing.T) {
 	if err := w.store.UpdateConfig(t.Context(), func(c *store.Config) error { c.LeakRate = 1; return nil }); err != nil {
 		t.Fatal(err)
 	}
-	k := testKey("imported")
-	k.Imported, k.Versions[0].Imported = true, true
-	if err := w.store.CommitKey(t.Context(), nil, k, minutes(5)); err != nil {
-		t.Fatal(err)
-	}
+	w.imported("imported", "imported")
 	for _, path := range paths {
 		if got := w.stored(path); !strings.Contains(got, `"from_the_future":{"x":[1,"two"]}`) {
 			t.Errorf("%s lost a field: %s", path, got)
@@ -83,9 +67,7 @@ func TestANewerSchemaIsRefused(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.create("a", minutes(5))
-	if err := w.store.PutRole(t.Context(), role.New("r")); err != nil {
-		t.Fatal(err)
-	}
+	w.putRole()
 	for _, path := range []string{"key/a", "role/r", "mount/state"} {
 		// The rest of a newer entry may have any form.
 		w.raw(path, `{"schema":2,"versions":"none","data_key":{},"name":[]}`)
@@ -115,8 +97,7 @@ func TestDamageIsReportedWithoutItsBytes(t *testing.T) {
 	t.Parallel()
 	const marker = "SeCrEtByTeS"
 	w := newWorld(t)
-	k := testKey("a")
-	k.Imported, k.Versions[0].Imported = true, true
+	k := importedKey("a", "a")
 	k.Lease = &keyring.Lease{EntityID: "e"}
 	k.Versions[0].Sealed = []byte("sealed")
 	k.Versions[0].ExpireTime = minutes(500)
@@ -126,9 +107,7 @@ func TestDamageIsReportedWithoutItsBytes(t *testing.T) {
 	if err := w.store.CommitKey(t.Context(), nil, k, minutes(5)); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.store.PutRole(t.Context(), role.New("r")); err != nil {
-		t.Fatal(err)
-	}
+	w.putRole()
 	if err := w.store.UpdateConfig(t.Context(), func(*store.Config) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
@@ -337,11 +316,7 @@ func TestNoSecretIsStoredInTheClear(t *testing.T) {
 		}
 	}
 	other := newWorld(t)
-	k := testKey("k1")
-	k.Imported, k.Versions[0].Imported, k.Versions[0].Digest = true, true, token.Sum(secrets[1])
-	if err := other.store.CommitKey(t.Context(), nil, k, minutes(5)); err != nil {
-		t.Fatal(err)
-	}
+	other.imported("k1", secrets[1])
 	if got := other.memory.Paths("imported/")[0]; got == paths[0] {
 		t.Error("two mounts have the same path for the same token")
 	}
@@ -394,10 +369,15 @@ func (w *world) remove(k *keyring.Key) {
 	}
 }
 
-func (w *world) imported(id, secret string) *keyring.Key {
-	w.t.Helper()
+func importedKey(id, secret string) *keyring.Key {
 	k := testKey(id)
 	k.Imported, k.Versions[0].Imported, k.Versions[0].Digest = true, true, token.Sum(secret)
+	return k
+}
+
+func (w *world) imported(id, secret string) *keyring.Key {
+	w.t.Helper()
+	k := importedKey(id, secret)
 	if err := w.store.CommitKey(w.t.Context(), nil, k, minutes(5)); err != nil {
 		w.t.Fatal(err)
 	}
@@ -418,9 +398,8 @@ func TestADeletedKeyLeavesNothing(t *testing.T) {
 	w := newWorld(t)
 	before := w.memory.Paths("")
 	w.remove(w.imported("a", "imported-0123456789"))
-	k, err := w.store.KeyByName(t.Context(), "name-a")
-	if k != nil || err != nil || w.key("a") != nil || w.byImport("imported-0123456789") != nil {
-		t.Errorf("something is left: %v, %v", k, err)
+	if w.owner("name-a") != "" || w.key("a") != nil || w.byImport("imported-0123456789") != nil {
+		t.Error("something is left")
 	}
 	w.clock.Advance(2 * time.Hour)
 	w.tick()
@@ -462,33 +441,32 @@ func TestAnUnfinishedDeletionTakesNothingFromASuccessor(t *testing.T) {
 	if err := w.store.CommitKey(t.Context(), old, tomb, start); err != nil {
 		t.Fatal(err)
 	}
-	heir := testKey("heir")
-	heir.Name, heir.Imported, heir.Versions[0].Imported, heir.Versions[0].Digest = old.Name, true, true, token.Sum(secret)
+	heir := importedKey("heir", secret)
+	heir.Name = old.Name
+	inherited := func(w *world) {
+		t.Helper()
+		w.restart()
+		if k := w.byImport(secret); w.owner(old.Name) != "heir" || k == nil || k.ID != "heir" {
+			t.Errorf("the name is that of %q, and the token that of %v", w.owner(old.Name), k)
+		}
+	}
 	// The new key is made during the deletion, right after that has read whose entry it is.
 	for _, path := range []string{"name/" + old.Name, w.memory.Paths("imported/")[0]} {
 		w := &world{t: t, clock: clock.NewManual(start), memory: w.memory.Clone()}
 		w.open()
 		reader := newGate()
 		w.faulty.After(reader.hold(storetest.Op{Kind: storetest.Get, Path: path}))
-		finished := make(chan error)
-		go func() { finished <- w.store.FinishDelete(t.Context(), tomb) }()
-		<-reader.reached
+		finish := w.upTo(reader, func() error { return w.store.FinishDelete(t.Context(), tomb) })
 		created := make(chan error)
 		go func() { created <- w.store.CommitKey(t.Context(), nil, heir.Clone(), minutes(5)) }()
 		for range 10_000 {
 			runtime.Gosched() // lets the other get as far as it can
 		}
-		close(reader.open)
-		if err := errors.Join(<-finished, <-created); err != nil {
+		finish()
+		if err := <-created; err != nil {
 			t.Fatal(err)
 		}
-		w.restart()
-		if k, err := w.store.KeyByName(t.Context(), old.Name); err != nil || k == nil || k.ID != "heir" {
-			t.Errorf("the heir lost its name: %v, %v", k, err)
-		}
-		if k := w.byImport(secret); k == nil || k.ID != "heir" {
-			t.Errorf("the heir lost its token: %v", k)
-		}
+		inherited(w)
 	}
 	// Here the new key was made first.
 	if err := w.store.CommitKey(t.Context(), nil, heir.Clone(), minutes(5)); err != nil {
@@ -497,52 +475,35 @@ func TestAnUnfinishedDeletionTakesNothingFromASuccessor(t *testing.T) {
 	if err := w.store.FinishDelete(t.Context(), tomb); err != nil {
 		t.Fatal(err)
 	}
-	w.restart()
-	if k, err := w.store.KeyByName(t.Context(), old.Name); err != nil || k == nil || k.ID != "heir" || w.byImport(secret) == nil {
-		t.Errorf("the heir lost something: %v, %v", k, err)
-	}
+	inherited(w)
 }
 
-// TestAPrunedImportTakesNothingFromASuccessor checks that a key that drops an imported
-// version does not remove its token from another key that has taken it over.
-func TestAPrunedImportTakesNothingFromASuccessor(t *testing.T) {
+// TestAPrunedImportIsForgotten checks that a key that drops an imported version removes its
+// token, but not from another key that has taken it over.
+func TestAPrunedImportIsForgotten(t *testing.T) {
 	t.Parallel()
 	const secret = "imported-0123456789"
+	prune := func(w *world) (finish func()) {
+		old := w.imported("old", secret)
+		next := old.Clone()
+		next.Versions = []keyring.Version{{Number: 2, State: keyring.StateActive, Digest: token.Sum("2"), CreatedTime: start, ActivatedTime: start}}
+		stored := newGate()
+		w.faulty.After(stored.hold(storetest.Op{Kind: storetest.Put, Path: "key/old"}))
+		return w.upTo(stored, func() error { return w.store.CommitKey(t.Context(), old, next, minutes(5)) })
+	}
 	w := newWorld(t)
-	old := w.imported("old", secret)
-	next := old.Clone()
-	next.Versions = []keyring.Version{{Number: 2, State: keyring.StateActive, Digest: token.Sum("2"), CreatedTime: start, ActivatedTime: start}}
-	heir := newGate()
-	w.faulty.After(heir.hold(storetest.Op{Kind: storetest.Put, Path: "key/old"}))
-	done := make(chan error)
-	go func() { done <- w.store.CommitKey(t.Context(), old, next, minutes(5)) }()
-	<-heir.reached
-	k := testKey("heir")
-	k.Imported, k.Versions[0].Imported, k.Versions[0].Digest = true, true, token.Sum(secret)
-	if err := w.store.CommitKey(t.Context(), nil, k, minutes(5)); err != nil {
-		t.Fatal(err)
+	prune(w)()
+	if got := w.memory.Paths("imported/"); len(got) != 0 || w.byImport(secret) != nil {
+		t.Errorf("left are %q", got)
 	}
-	close(heir.open)
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
+
+	w = newWorld(t)
+	finish := prune(w)
+	w.imported("heir", secret)
+	finish()
 	w.restart()
 	if got := w.byImport(secret); got == nil || got.ID != "heir" {
 		t.Errorf("the heir lost its token: %v", got)
-	}
-}
-
-func TestAPrunedImportIsForgotten(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	old := w.imported("old", "imported-0123456789")
-	next := old.Clone()
-	next.Versions = []keyring.Version{{Number: 2, State: keyring.StateActive, Digest: token.Sum("2"), CreatedTime: start, ActivatedTime: start}}
-	if err := w.store.CommitKey(t.Context(), old, next, minutes(5)); err != nil {
-		t.Fatal(err)
-	}
-	if got := w.memory.Paths("imported/"); len(got) != 0 || w.byImport("imported-0123456789") != nil {
-		t.Errorf("left are %q", got)
 	}
 }
 

@@ -32,31 +32,19 @@ func TestAFailedWriteThatLandsLaterIsSeen(t *testing.T) {
 		seen   func(w *world) bool
 	}{
 		"key": {"key/", func(w *world) error {
-			k, err := w.store.Key(w.t.Context(), "k")
-			if err != nil {
-				return err
-			}
+			k := w.key("k")
 			next := k.Clone()
 			next.Disabled = true
 			return w.store.CommitKey(w.t.Context(), k, next, time.Time{})
-		}, func(w *world) bool {
-			k, err := w.store.Key(w.t.Context(), "k")
-			return err == nil && k != nil && k.Disabled
-		}},
+		}, func(w *world) bool { return w.key("k").Disabled }},
 		"role": {"role/", func(w *world) error {
 			r := role.New("r")
 			r.Prefix = "other"
 			return w.store.PutRole(w.t.Context(), r)
-		}, func(w *world) bool {
-			r, err := w.store.Role(w.t.Context(), "r")
-			return err == nil && r != nil && r.Prefix == "other"
-		}},
+		}, func(w *world) bool { return w.role().Prefix == "other" }},
 		"deleted role": {"role/", func(w *world) error {
 			return w.store.DeleteRole(w.t.Context(), "r")
-		}, func(w *world) bool {
-			r, err := w.store.Role(w.t.Context(), "r")
-			return err == nil && r == nil
-		}},
+		}, func(w *world) bool { return w.role() == nil }},
 		"config": {"config", func(w *world) error {
 			return w.store.UpdateConfig(w.t.Context(), func(c *store.Config) error { c.LeakRate = 7; return nil })
 		}, func(w *world) bool {
@@ -67,9 +55,7 @@ func TestAFailedWriteThatLandsLaterIsSeen(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
-			if err := w.store.PutRole(t.Context(), role.New("r")); err != nil {
-				t.Fatal(err)
-			}
+			w.putRole()
 			w.create("k", time.Time{})
 			w.late(kind.prefix)
 			if err := kind.write(w); !errors.Is(err, storetest.ErrInjected) {
@@ -124,10 +110,7 @@ func TestACallerWhoLeavesDoesNotCutItsWrites(t *testing.T) {
 			return w.store.CommitKey(ctx, nil, testKey("new"), start.Add(2*time.Hour))
 		},
 		"commit": func(ctx context.Context, w *world) error {
-			k, err := w.store.Key(context.WithoutCancel(ctx), "k")
-			if err != nil {
-				return err
-			}
+			k := w.key("k")
 			return w.store.CommitKey(ctx, k, k.Clone(), start.Add(3*time.Hour))
 		},
 		"delete": func(ctx context.Context, w *world) error {

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/vault/sdk/logical"
-
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
@@ -38,6 +36,13 @@ func (w *world) madeUp(ids []string) (n int) {
 	return n
 }
 
+func (w *world) expectNoneMadeUp(ids []string, when string) {
+	w.t.Helper()
+	if n := w.madeUp(ids); n > 0 {
+		w.t.Errorf("%s: %d ids count as made up", when, n)
+	}
+}
+
 func (w *world) checkMarks() {
 	w.t.Helper()
 	if err := w.store.CheckMarks(w.t.Context()); err != nil {
@@ -47,9 +52,7 @@ func (w *world) checkMarks() {
 
 func (w *world) inCharge(name, entry string) {
 	w.t.Helper()
-	if err := w.memory.Put(w.t.Context(), &logical.StorageEntry{Key: "charge/" + name, Value: []byte(entry)}); err != nil {
-		w.t.Fatal(err)
-	}
+	w.raw("charge/"+name, entry)
 }
 
 // make makes keys as a release does that knows no marks.
@@ -69,10 +72,7 @@ func (w *world) unmark(instead string) {
 	if !strings.Contains(state, flag) {
 		w.t.Fatalf("the mount has no %s", flag)
 	}
-	state = strings.Replace(state, flag, instead, 1)
-	if err := w.memory.Put(w.t.Context(), &logical.StorageEntry{Key: "mount/state", Value: []byte(state)}); err != nil {
-		w.t.Fatal(err)
-	}
+	w.raw("mount/state", strings.Replace(state, flag, instead, 1))
 }
 
 func strangers(t *testing.T, n int) []string {
@@ -94,9 +94,7 @@ func TestMadeUpIDsAreKnownByTheirMarks(t *testing.T) {
 	own := w.newIDs(1000)
 	right := func(when string) {
 		t.Helper()
-		if n := w.madeUp(own); n > 0 {
-			t.Errorf("%s: %d ids of the mount count as made up", when, n)
-		}
+		w.expectNoneMadeUp(own, when)
 		if n := w.madeUp(all); n < 6150 {
 			t.Errorf("%s: %d of %d ids count as made up, want all but one in 3844", when, n, len(all))
 		}
@@ -106,9 +104,7 @@ func TestMadeUpIDsAreKnownByTheirMarks(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.restart()
-	if n := w.madeUp(all); n > 0 {
-		t.Errorf("%d ids count as made up before it is known who was in charge", n)
-	}
+	w.expectNoneMadeUp(all, "before it is known who was in charge")
 	own = append(own, w.newIDs(1000)...)
 	w.checkMarks()
 	right("after a start")
@@ -150,15 +146,11 @@ func TestNothingIsRefusedByMarksWhereAnotherVersionHasMadeKeys(t *testing.T) {
 			for _, id := range foreign {
 				w.key(id) // every key that exists is noticed when it is read
 			}
-			if n := w.madeUp(all); n > 0 {
-				t.Errorf("%d ids count as made up", n)
-			}
+			w.expectNoneMadeUp(all, "in the first process")
 			w.checkMarks()
 			w.restart()
 			w.checkMarks()
-			if n := w.madeUp(all); n > 0 {
-				t.Errorf("after another start %d ids count as made up", n)
-			}
+			w.expectNoneMadeUp(all, "after another start")
 		})
 	}
 }

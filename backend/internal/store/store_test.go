@@ -93,19 +93,61 @@ func (w *world) key(id string) *keyring.Key {
 	return k
 }
 
-// tick handles everything that is due, as a job does, and returns the ids of the keys.
-func (w *world) tick() []string {
+// owner returns the id of the key that has a name, or "".
+func (w *world) owner(name string) string {
+	w.t.Helper()
+	k, err := w.store.KeyByName(w.t.Context(), name)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	if k == nil {
+		return ""
+	}
+	return k.ID
+}
+
+// putRole stores the role "r".
+func (w *world) putRole() {
+	w.t.Helper()
+	if err := w.store.PutRole(w.t.Context(), role.New("r")); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// role returns the role "r", or nil.
+func (w *world) role() *role.Role {
+	w.t.Helper()
+	r, err := w.store.Role(w.t.Context(), "r")
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return r
+}
+
+func (w *world) dueMinutes() []int64 {
 	w.t.Helper()
 	minutes, err := w.store.DueMinutes(w.t.Context())
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	return minutes
+}
+
+func (w *world) dueIn(minute int64) []string {
+	w.t.Helper()
+	ids, err := w.store.DueIn(w.t.Context(), minute)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return ids
+}
+
+// tick handles everything that is due, as a job does, and returns the ids of the keys.
+func (w *world) tick() []string {
+	w.t.Helper()
 	var all []string
-	for _, m := range minutes {
-		ids, err := w.store.DueIn(w.t.Context(), m)
-		if err != nil {
-			w.t.Fatal(err)
-		}
+	for _, m := range w.dueMinutes() {
+		ids := w.dueIn(m)
 		for _, id := range ids {
 			if err := w.store.DropDue(w.t.Context(), m, id); err != nil {
 				w.t.Fatal(err)
@@ -214,13 +256,10 @@ func TestWritesOfEachOperation(t *testing.T) {
 func TestImportsTakeAtMostSixWritesOnceThereWasOne(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	for i, id := range []string{"a", "b"} {
-		w.counting.Reset()
-		k := testKey(id)
-		k.Imported, k.Versions[0].Imported = true, true
-		if err := w.store.CommitKey(t.Context(), nil, k, minutes(10+i)); err != nil {
-			t.Fatal(err)
-		}
+	w.imported("a", "a")
+	w.counting.Reset()
+	if err := w.store.CommitKey(t.Context(), nil, importedKey("b", "b"), minutes(11)); err != nil {
+		t.Fatal(err)
 	}
 	if got := w.counting.Total().Writes(); got > 6 {
 		t.Errorf("an import took %d writes: %v", got, w.counting.Ops())
@@ -230,18 +269,15 @@ func TestImportsTakeAtMostSixWritesOnceThereWasOne(t *testing.T) {
 func TestRolesAndConfigAreReadOnce(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	r := role.New("r")
-	if err := w.store.PutRole(t.Context(), r); err != nil {
-		t.Fatal(err)
-	}
+	w.putRole()
 	if err := w.store.UpdateConfig(t.Context(), func(c *store.Config) error { c.LeakRate = 7; return nil }); err != nil {
 		t.Fatal(err)
 	}
 	w.restart()
 	w.counting.Reset()
 	for range 3 {
-		if got, err := w.store.Role(t.Context(), "r"); err != nil || got.Name != "r" {
-			t.Fatalf("Role = %v, %v", got, err)
+		if got := w.role(); got.Name != "r" {
+			t.Fatalf("Role = %v", got)
 		}
 		if got, err := w.store.Config(t.Context()); err != nil || got.LeakRate != 7 || got.UsageRetention != store.DefaultConfig().UsageRetention {
 			t.Fatalf("Config = %v, %v", got, err)
@@ -253,8 +289,8 @@ func TestRolesAndConfigAreReadOnce(t *testing.T) {
 	if err := w.store.DeleteRole(t.Context(), "r"); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := w.store.Role(t.Context(), "r"); got != nil || err != nil {
-		t.Errorf("a deleted role is still there: %v, %v", got, err)
+	if got := w.role(); got != nil {
+		t.Errorf("a deleted role is still there: %v", got)
 	}
 }
 
