@@ -48,9 +48,7 @@ func TestACrashHidesNoSource(t *testing.T) {
 		for fault := range storetest.AtEach(storetest.Crashes...) {
 			what := fmt.Sprintf("used at %s, %v", used, fault)
 			faulty := storetest.NewFaulty(storetest.NewMemory())
-			s := &shelf{Storage: faulty}
-			tracker := usage.New(at(-time.Hour))
-			b := newStore(tracker, s)
+			s, tracker, b := opened(faulty, at(-time.Hour))
 			answer(t, tracker, b, at(-30*time.Minute), "k", 1, "c|eu")
 			flush(t, b, at(-30*time.Minute))
 			answer(t, tracker, b, at(used), "k", 1, "c|us")
@@ -146,8 +144,7 @@ func TestFirstUsesAreStoredTogether(t *testing.T) {
 		const keys = 500
 		counting := storetest.NewCounting(storetest.NewMemory())
 		g := gate{counting, make(chan struct{})}
-		tracker := usage.New(start)
-		b := newStore(tracker, g)
+		_, tracker, b := opened(g, start)
 		id := func(i int) string { return fmt.Sprintf("key%09d", i) }
 		var answered sync.WaitGroup
 		for i := range keys {
@@ -272,27 +269,12 @@ func TestANoteThatCannotBeReadIsNotDrained(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.Recover(t.Context())
-		if v := b.Drained(t.Context(), rolling("k"), 1, quiet, at(100*time.Hour)); !v.Drained {
-			t.Errorf("with the note gone: %s", v.Why)
-		}
-	}
-}
-
-// TestADeletedKeyLeavesNoNote checks that the notes of a deleted key are deleted, too.
-func TestADeletedKeyLeavesNoNote(t *testing.T) {
-	t.Parallel()
-	memory := storetest.NewMemory()
-	s, tracker, b := opened(memory, start)
-	answer(t, tracker, b, start, "k", 1, "c|eu")
-	b.Forget("k")
-	flushAll(t, b, s, start)
-	if left := memory.Paths("firstuse/"); len(left) > 0 {
-		t.Errorf("there are %v", left)
+		wantDrained(t, true, b.Drained(t.Context(), rolling("k"), 1, quiet, at(100*time.Hour)))
 	}
 }
 
 // TestADeletedKeyIsNotBroughtBack checks that a deleted key does not return to its page by
-// a use that was under way, or by a note that a crash has left.
+// a use that was under way, or by a note that a crash has left. Its notes are deleted, too.
 func TestADeletedKeyIsNotBroughtBack(t *testing.T) {
 	t.Parallel()
 	memory := storetest.NewMemory()
@@ -306,6 +288,12 @@ func TestADeletedKeyIsNotBroughtBack(t *testing.T) {
 		if left := memory.Paths("firstuse/"); len(left) > 0 {
 			t.Errorf("%s: there are %v", what, left)
 		}
+	}
+	answer(t, tracker, b, start, "k", 1, "c|eu")
+	b.Forget("k")
+	flushAll(t, b, s, start)
+	if left := memory.Paths("firstuse/"); len(left) > 0 {
+		t.Errorf("a deleted key leaves %v", left)
 	}
 	answer(t, tracker, b, start, "stays", 1, "c|eu")
 	b.Forget("gone")

@@ -70,11 +70,8 @@ func (hourSearch) Networks(time.Time, string, []anomaly.Seen, time.Time) {}
 // flush does what the engine does each minute.
 func (h *hourly) flush() {
 	h.t.Helper()
-	if h.store.Idle() {
-		return
-	}
-	if err := h.store.Flush(h.t.Context(), h.clock.Now(), week); err != nil {
-		h.t.Fatal(err)
+	if !h.store.Idle() {
+		flush(h.t, h.store, h.clock.Now())
 	}
 }
 

@@ -168,9 +168,7 @@ func TestNotesAreNotReadByRequests(t *testing.T) {
 	_, _, b = opened(memory, at(time.Hour))
 	wantLaggard(t, "who asks before the first tick", b, rolling("key7"), later, "us")
 	_, _, b = opened(storetest.NewMemory(), start)
-	if v := b.Drained(t.Context(), rolling("k"), 1, quiet, later); !v.Drained {
-		t.Errorf("where there are no notes: %s", v.Why)
-	}
+	wantDrained(t, true, b.Drained(t.Context(), rolling("k"), 1, quiet, later)) // there are no notes
 }
 
 // void is a storage that drops what is written, and counts the writes.

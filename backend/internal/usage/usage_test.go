@@ -33,6 +33,13 @@ func drained(tracker *usage.Tracker, id string, now time.Time) keyring.DrainVerd
 	return tracker.Drained(rolling(id), 1, quiet, now)
 }
 
+func wantDrained(t *testing.T, want bool, v keyring.DrainVerdict) {
+	t.Helper()
+	if v.Drained != want {
+		t.Errorf("the verdict is %+v", v)
+	}
+}
+
 func TestDrainedAfterAQuietPeriodWithEverySourceMoved(t *testing.T) {
 	t.Parallel()
 	tracker := usage.New(at(-24 * time.Hour))
@@ -50,13 +57,9 @@ func TestDrainedAfterAQuietPeriodWithEverySourceMoved(t *testing.T) {
 	}
 	// A source that was refused with the new version has not moved.
 	tracker.Record(at(75*time.Minute), "k", 2, "c|us", false)
-	if v = drained(tracker, "k", at(80*time.Minute)); v.Drained {
-		t.Errorf("with a laggard that was refused: %+v", v)
-	}
+	wantDrained(t, false, drained(tracker, "k", at(80*time.Minute))) // with a laggard that was refused
 	tracker.Record(at(80*time.Minute), "k", 2, "c|us", true)
-	if v = drained(tracker, "k", at(80*time.Minute)); !v.Drained {
-		t.Errorf("with all moved: %+v", v)
-	}
+	wantDrained(t, true, drained(tracker, "k", at(80*time.Minute))) // with all moved
 	// Any later use of the old version, even a refused one, starts the quiet period again.
 	tracker.Record(at(90*time.Minute), "k", 1, "c|us", false)
 	if v = drained(tracker, "k", at(95*time.Minute)); v.Drained || !v.Next.Equal(at(150*time.Minute)) {
@@ -129,9 +132,7 @@ func TestARestartIsNoDrain(t *testing.T) {
 	if v.Drained || !v.Next.Equal(at(10*time.Hour+quiet)) {
 		t.Errorf("inside the quiet period after a start: %+v", v)
 	}
-	if v = drained(restarted, "k", at(10*time.Hour+quiet)); !v.Drained {
-		t.Errorf("a quiet period after a start: %+v", v)
-	}
+	wantDrained(t, true, drained(restarted, "k", at(10*time.Hour+quiet))) // a quiet period after a start
 	// Even with a quiet period of 0, five minutes must pass after a start.
 	for d, want := range map[time.Duration]bool{0: false, 4 * time.Minute: false, 5 * time.Minute: true} {
 		if v := restarted.Drained(rolling("k"), 1, 0, at(10*time.Hour+d)); v.Drained != want {
@@ -139,9 +140,7 @@ func TestARestartIsNoDrain(t *testing.T) {
 		}
 	}
 	// If the tracker has seen all uses, a quiet period of 0 needs no waiting.
-	if v := usage.New(at(-time.Second)).Drained(rolling("k"), 1, 0, at(time.Second)); !v.Drained {
-		t.Errorf("known all the time: %+v", v)
-	}
+	wantDrained(t, true, usage.New(at(-time.Second)).Drained(rolling("k"), 1, 0, at(time.Second))) // known all the time
 }
 
 // TestAnEvictionIsNoDrain checks that a key does not count as drained because memory had no
@@ -156,15 +155,11 @@ func TestAnEvictionIsNoDrain(t *testing.T) {
 	if got := tracker.Version("k", 1).Count; got != 0 {
 		t.Fatalf("the key was not evicted: %d", got)
 	}
-	if v := drained(tracker, "k", at(89*time.Minute)); v.Drained {
-		t.Errorf("an evicted key: %+v", v)
-	}
+	wantDrained(t, false, drained(tracker, "k", at(89*time.Minute))) // an evicted key
 	// Once the key is used again, its uses are known from its eviction on, not from the
 	// start.
 	tracker.Record(at(89*time.Minute), "k", 2, "c|eu", true)
-	if v := drained(tracker, "k", at(89*time.Minute)); v.Drained {
-		t.Errorf("an evicted key that came back: %+v", v)
-	}
+	wantDrained(t, false, drained(tracker, "k", at(89*time.Minute))) // an evicted key that came back
 	// A key that has stayed in memory need not wait because of the others.
 	tracker.Record(at(41*time.Minute), "other-119999", 2, "c|eu", true)
 	for i := range 120_000 {
@@ -173,9 +168,7 @@ func TestAnEvictionIsNoDrain(t *testing.T) {
 			tracker.Record(at(90*time.Minute), "other-119999", 2, "c|eu", true)
 		}
 	}
-	if v := drained(tracker, "other-119999", at(100*time.Minute)); !v.Drained {
-		t.Errorf("a key that stayed: %+v", v)
-	}
+	wantDrained(t, true, drained(tracker, "other-119999", at(100*time.Minute))) // a key that stayed
 }
 
 // TestADeletedKeyHoldsNobodyUp checks that deleted keys do not count as evicted ones, for
@@ -189,9 +182,7 @@ func TestADeletedKeyHoldsNobodyUp(t *testing.T) {
 		tracker.Forget(id)
 		tracker.Forget(id)
 	}
-	if v := drained(tracker, "k", at(2*time.Hour)); !v.Drained {
-		t.Errorf("%+v", v)
-	}
+	wantDrained(t, true, drained(tracker, "k", at(2*time.Hour)))
 	if got := tracker.Version("deleted-7", 1); got.Count != 0 || !got.LastUsed.IsZero() {
 		t.Errorf("a forgotten key is remembered: %+v", got)
 	}
@@ -224,9 +215,7 @@ func TestSourcesAreCappedAndStillToldApart(t *testing.T) {
 	}
 	tracker.Record(start, "k", 2, source(0), true)
 	tracker.Record(start, "k", 2, source(60), true)
-	if v = drained(tracker, "k", at(2*time.Hour)); !v.Drained {
-		t.Errorf("with all moved: %+v", v)
-	}
+	wantDrained(t, true, drained(tracker, "k", at(2*time.Hour))) // with all moved
 	// With more sources than can be told apart, the version does not count as drained.
 	for i := range 2000 {
 		tracker.Record(start, "k", 1, source(i), true)
@@ -251,9 +240,7 @@ func TestManySourcesEvictOtherKeys(t *testing.T) {
 	if got := tracker.Version("k", 1).Count; got != 0 {
 		t.Fatal("20,000 keys with 33 sources each pushed nothing out")
 	}
-	if v := drained(tracker, "k", at(119*time.Minute)); v.Drained {
-		t.Errorf("%+v", v)
-	}
+	wantDrained(t, false, drained(tracker, "k", at(119*time.Minute)))
 }
 
 func TestOldVersionsOfAKeyAreForgotten(t *testing.T) {
@@ -272,9 +259,7 @@ func TestOldVersionsOfAKeyAreForgotten(t *testing.T) {
 		t.Errorf("%d versions are remembered", known)
 	}
 	// A part of the key was dropped, so its uses are known only from then on.
-	if v := drained(tracker, "k", at(-time.Minute)); v.Drained {
-		t.Errorf("%+v", v)
-	}
+	wantDrained(t, false, drained(tracker, "k", at(-time.Minute)))
 }
 
 // TestARollbackCountsTheRestoredVersion checks that after a rollback, clients have moved
@@ -287,13 +272,9 @@ func TestARollbackCountsTheRestoredVersion(t *testing.T) {
 		{Number: 2, State: keyring.StateRetiring, SupersededBy: 1, SupersededTime: start},
 	}}
 	tracker.Record(start, "k", 2, "c|eu", true)
-	if v := tracker.Drained(k, 2, quiet, at(2*time.Hour)); v.Drained {
-		t.Errorf("%+v", v)
-	}
+	wantDrained(t, false, tracker.Drained(k, 2, quiet, at(2*time.Hour)))
 	tracker.Record(start, "k", 1, "c|eu", true)
-	if v := tracker.Drained(k, 2, quiet, at(2*time.Hour)); !v.Drained {
-		t.Errorf("%+v", v)
-	}
+	wantDrained(t, true, tracker.Drained(k, 2, quiet, at(2*time.Hour)))
 }
 
 // TestManySourcesThatWentBackHaveNotMoved checks that after a rollback and another rotation, the uses
@@ -318,9 +299,7 @@ func TestManySourcesThatWentBackHaveNotMoved(t *testing.T) {
 		t.Errorf("with eight laggards: %+v", v)
 	}
 	use(time.Minute, 3, 40)
-	if v := tracker.Drained(k, 1, quiet, at(2*time.Hour)); !v.Drained {
-		t.Errorf("with all moved: %+v", v)
-	}
+	wantDrained(t, true, tracker.Drained(k, 1, quiet, at(2*time.Hour))) // with all moved
 }
 
 func TestConcurrentUse(t *testing.T) {
