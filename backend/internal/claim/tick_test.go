@@ -19,6 +19,13 @@ import (
 // theKey is an encrypted key that is stored only with its code.
 var theKey = Sealed("the encrypted key, and no other")
 
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // handOver returns the code of a delivery that hands theKey over.
 func (r *rig) handOver(t *testing.T, key string, overlap time.Duration) string {
 	t.Helper()
@@ -32,9 +39,7 @@ func (r *rig) holds(t *testing.T) (paths []string) {
 	text := []byte(base64.StdEncoding.EncodeToString(theKey))
 	for _, path := range r.memory.Paths("") {
 		entry, err := r.memory.Get(t.Context(), path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if entry != nil && bytes.Contains(entry.Value, text) {
 			paths = append(paths, path)
 		}
@@ -83,9 +88,7 @@ func TestOldClaimsAreForgotten(t *testing.T) {
 	r := newRig()
 	issued(t, r, 0)
 	sweep := func() int {
-		if err := r.Tick(t.Context(), nil); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Tick(t.Context(), nil))
 		return r.memory.Len()
 	}
 	for range 8 {
@@ -119,9 +122,7 @@ func TestAKeyThatNobodyClaimsGoesWithItsClaim(t *testing.T) {
 	t.Parallel()
 	for _, again := range []bool{false, true} {
 		r := newRig()
-		if err := r.Tick(t.Context(), nil); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Tick(t.Context(), nil))
 		codes := []string{r.handOver(t, "k1", 90*time.Minute), r.handOver(t, "k2", 0)}
 		counting := storetest.NewCounting(r.memory)
 		stored, ends := foldersOf(counting)
@@ -132,9 +133,7 @@ func TestAKeyThatNobodyClaimsGoesWithItsClaim(t *testing.T) {
 		}
 		sweep := func() {
 			t.Helper()
-			if err := redeem.Tick(t.Context(), nil); err != nil {
-				t.Fatal(err)
-			}
+			must(t, redeem.Tick(t.Context(), nil))
 		}
 		sweep()
 		counting.Reset()
@@ -215,9 +214,7 @@ func TestUnusedHandOverCodesAreReadOnce(t *testing.T) {
 			} else {
 				last, _, err = r.HandOver(t.Context(), "k1", "one", life)
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 		}
 		counting := storetest.NewCounting(r.memory)
 		r.stored, r.ends = foldersOf(counting)
@@ -227,9 +224,7 @@ func TestUnusedHandOverCodesAreReadOnce(t *testing.T) {
 			r.clock.Advance(time.Duration(days) * 24 * time.Hour)
 			for range 10 {
 				counting.Reset()
-				if err := r.Tick(t.Context(), nil); err != nil {
-					t.Fatal(err)
-				}
+				must(t, r.Tick(t.Context(), nil))
 				n := counting.Under("claim/")
 				if n.Get > maxRead || n.Delete > maxRemoved {
 					t.Fatalf("one call takes %s", n)

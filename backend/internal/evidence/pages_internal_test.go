@@ -23,13 +23,18 @@ import (
 
 var start = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // openPages returns the pages in s. Each of them is full after a few lines.
 func openPages(t *testing.T, s logical.Storage) *pages {
 	t.Helper()
 	opened, err := store.Open(t.Context(), s, clock.NewManual(start), rand.Reader, true)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	p := newPages(opened, hclog.NewNullLogger(), 1000)
 	return &p
 }
@@ -91,9 +96,7 @@ func TestPagesHoldWhatIsPut(t *testing.T) {
 				t.Fatalf("seed %d, step %d: after %v there is\n%v, want\n%v", seed, step, err, got, all)
 			}
 			if err != nil {
-				if err := p.apply(t.Context(), c); err != nil {
-					t.Fatal(err)
-				}
+				must(t, p.apply(t.Context(), c))
 			}
 			if got := p.told(t, newChange()); !slices.Equal(got, all) {
 				t.Fatalf("seed %d, step %d: stored is\n%v, want\n%v", seed, step, got, all)
@@ -113,9 +116,7 @@ func filled(t *testing.T, s logical.Storage, minutes int) *pages {
 	for i := range minutes {
 		c.add([]Line{lineAt(i, i+1)}, nil)
 	}
-	if err := p.apply(t.Context(), c); err != nil {
-		t.Fatal(err)
-	}
+	must(t, p.apply(t.Context(), c))
 	return p
 }
 
@@ -128,9 +129,7 @@ func TestOldLinesAreRemovedAFewPagesAtATime(t *testing.T) {
 	before := start.Add(1500 * time.Minute)
 	for calls := 1; ; calls++ {
 		counting.Reset()
-		if err := p.expire(t.Context(), before, time.Minute); err != nil {
-			t.Fatal(err)
-		}
+		must(t, p.expire(t.Context(), before, time.Minute))
 		if n := counting.Total().All(); n > maxRemoved+2 {
 			t.Fatalf("one call takes %s", counting.Total())
 		} else if n == 0 {
@@ -146,17 +145,13 @@ func TestOldLinesAreRemovedAFewPagesAtATime(t *testing.T) {
 	// What is left is removed when it is old enough. Before that, nothing is read again.
 	counting.Reset()
 	for i := range 500 {
-		if err := p.expire(t.Context(), before.Add(time.Duration(i)*time.Second), 10*time.Minute); err != nil {
-			t.Fatal(err)
-		}
+		must(t, p.expire(t.Context(), before.Add(time.Duration(i)*time.Second), 10*time.Minute))
 	}
 	if n := counting.Total(); n.All() > 2 {
 		t.Errorf("500 calls with one page due take %s", n)
 	}
 	for range 2 {
-		if err := p.expire(t.Context(), start.Add(24*365*time.Hour), 0); err != nil {
-			t.Fatal(err)
-		}
+		must(t, p.expire(t.Context(), start.Add(24*365*time.Hour), 0))
 	}
 	if left := memory.Paths("evidence/"); len(left) > 0 {
 		t.Errorf("in the end there is still %v", left)
@@ -172,9 +167,7 @@ func TestADamagedPageLosesWhatItHasAndNothingElse(t *testing.T) {
 		filled(t, memory, 30)
 		paths := memory.Paths("evidence/")
 		for _, hit := range []string{paths[1], paths[len(paths)-1]} {
-			if err := memory.Put(t.Context(), &logical.StorageEntry{Key: hit, Value: []byte(damage)}); err != nil {
-				t.Fatal(err)
-			}
+			must(t, memory.Put(t.Context(), &logical.StorageEntry{Key: hit, Value: []byte(damage)}))
 		}
 		p := openPages(t, memory)
 		left := p.told(t, newChange())
@@ -185,9 +178,7 @@ func TestADamagedPageLosesWhatItHasAndNothingElse(t *testing.T) {
 		for i := range 40 {
 			c.add([]Line{lineAt(i, 100+i)}, nil)
 		}
-		if err := p.apply(t.Context(), c); err != nil {
-			t.Fatal(err)
-		}
+		must(t, p.apply(t.Context(), c))
 		now := openPages(t, memory).told(t, newChange())
 		if want := len(left) + 40; len(now) != want {
 			t.Errorf("of 40 new lines %d are there", len(now)-len(left))

@@ -252,12 +252,17 @@ func (f *fixture) wantEvents(want ...string) {
 	}
 }
 
-func dump(t *testing.T, k *keyring.Key) string {
+func must(t testing.TB, err error) {
 	t.Helper()
-	data, err := json.Marshal(k)
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+func dump(t *testing.T, k *keyring.Key) string {
+	t.Helper()
+	data, err := json.Marshal(k)
+	must(t, err)
 	return string(data)
 }
 
@@ -265,8 +270,6 @@ func dump(t *testing.T, k *keyring.Key) string {
 func reload(t *testing.T, k *keyring.Key) *keyring.Key {
 	t.Helper()
 	var read keyring.Key
-	if err := json.Unmarshal([]byte(dump(t, k)), &read); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal([]byte(dump(t, k)), &read))
 	return &read
 }

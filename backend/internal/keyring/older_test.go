@@ -20,9 +20,7 @@ func TestTheJobOfAnOlderReleaseIsKnown(t *testing.T) {
 	t.Parallel()
 	text := strings.Replace(fmt.Sprintf(stored, 7), `"shape":`, `"job":"0123456789abcdef","job_retired":2,"shape":`, 1)
 	k := &keyring.Key{}
-	if err := k.UnmarshalJSON([]byte(text)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, k.UnmarshalJSON([]byte(text)))
 	if m, known := k.FindJob("0123456789abcdef"); !known || m.Retired != 2 {
 		t.Errorf("the key remembers %+v", k.Jobs)
 	}
@@ -52,9 +50,7 @@ func TestAnOlderReleaseKnowsTheLastJob(t *testing.T) {
 	}
 	// What 0.1.0 stores after its own job is the newest when a later release reads it.
 	k := &keyring.Key{}
-	if err := k.UnmarshalJSON([]byte(strings.Replace(text, `"job":"bbbb"`, `"job":"cccc"`, 1))); err != nil {
-		t.Fatal(err)
-	}
+	must(t, k.UnmarshalJSON([]byte(strings.Replace(text, `"job":"bbbb"`, `"job":"cccc"`, 1))))
 	if len(k.Jobs) != 4 || !strings.Contains(dump(t, k), `"job":"cccc"`) {
 		t.Errorf("after a job of 0.1.0 the key is stored as %s", dump(t, k))
 	}

@@ -17,9 +17,7 @@ func TestManyRotationsInOneRollbackWindowDoNotGrowAKeyForEver(t *testing.T) {
 	const rotations = keyring.RetainLimit + 50
 	for i := range rotations {
 		next, err := k.Rotate(at(time.Duration(i+1)*time.Second), policy(), material(i+2), keyring.RotateOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		k = next
 		k.Trim(false) // as each commit does; a worker has copied the events to the outboxes
 	}
@@ -50,14 +48,10 @@ func TestTheEntryOfAKeyFitsStorage(t *testing.T) {
 		for i := range 150 {
 			now = now.Add(time.Second)
 			next, err := k.Rotate(keyring.Cause{Now: now, Reason: strings.Repeat("\"", 100)}, p, keyring.Material{Digest: digest(i + 2), Sealed: make([]byte, 200)}, keyring.RotateOptions{OverlapScopes: scopes})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if compromised {
 				next, err = next.Revoke(keyring.Cause{Now: now}, p, keyring.RevokeOptions{Version: i + 1, Compromised: true})
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 			}
 			k = next
 			k.Trim(false) // as each commit does; a worker has copied the events to the outboxes

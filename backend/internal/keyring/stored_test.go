@@ -22,9 +22,7 @@ const stored = `{"schema":1,"key_id":"EXAMPLEkey01","name":"billing","role":"par
 func TestUnknownFieldsAreKept(t *testing.T) {
 	t.Parallel()
 	var k keyring.Key
-	if err := json.Unmarshal(fmt.Appendf(nil, stored, 7), &k); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal(fmt.Appendf(nil, stored, 7), &k))
 	f := &fixture{t, &k, policy()}
 	f.must(f.overlap(0, time.Hour))
 	f.tick(2 * time.Hour)
@@ -205,9 +203,7 @@ func TestUnknownFieldsSurviveAtEveryDepth(t *testing.T) {
 		"cleanup":{"role":"r","added":5},
 		"versions":[{"version":1,"state":"active","digest":"` + digestText + `","created_time":"2026-01-01T00:00:00Z","added":6}]}`
 	var k keyring.Key
-	if err := json.Unmarshal([]byte(stored), &k); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal([]byte(stored), &k))
 	next := k.Remember(keyring.Cause{}, nil, keyring.Request{ID: "y", Time: k.CreatedTime})
 	next.AddEvent(keyring.Cause{Now: k.CreatedTime}, keyring.EventKeyUpdated, 0, "")
 	data := dump(t, next)

@@ -37,17 +37,13 @@ func TestTimelines(t *testing.T) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			t.Parallel()
 			want, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			got := play(t, string(want))
 			if got == string(want) {
 				return
 			}
 			if *rewrite {
-				if err := os.WriteFile(file, []byte(got), 0o600); err != nil {
-					t.Fatal(err)
-				}
+				must(t, os.WriteFile(file, []byte(got), 0o600))
 				return
 			}
 			t.Errorf("%s answers otherwise (-rewrite writes it):\n%s", file, got)
@@ -117,9 +113,7 @@ func (w words) setting(s *story, name string, otherwise time.Duration) time.Dura
 		return otherwise
 	}
 	d, err := time.ParseDuration(text)
-	if err != nil {
-		s.Fatal(err)
-	}
+	must(s.T, err)
 	return d
 }
 
@@ -181,9 +175,7 @@ func (s *story) do(line string) []string {
 		s.k = next
 		if ttl, ok := w.text("ttl"); ok {
 			d, err := time.ParseDuration(ttl)
-			if err != nil {
-				s.Fatal(err)
-			}
+			must(s.T, err)
 			s.k.Versions[len(s.k.Versions)-1].ExpireTime = t0.Add(s.now + d)
 		}
 	}
@@ -200,9 +192,7 @@ func (s *story) role(w words) {
 	s.p.ExtendUntilDrained = s.p.ExtendUntilDrained || w.has("extend_until_drained")
 	if most, ok := w.text("max"); ok {
 		n, err := strconv.Atoi(most)
-		if err != nil {
-			s.Fatal(err)
-		}
+		must(s.T, err)
 		s.p.MaxAccepted = n
 	}
 	if scopes := w.list("scopes"); scopes != nil {

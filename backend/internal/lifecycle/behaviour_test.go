@@ -382,9 +382,7 @@ func TestALeasedKeyIsForgottenADayAfterItsEnd(t *testing.T) {
 	w.expectStates(id, "1 active") // it does not rotate by itself
 	// One key is revoked, and the other one expires.
 	for range 2 {
-		if err := w.keeper.EndLease(t.Context(), other.Key.ID, 1); err != nil {
-			t.Fatal(err)
-		}
+		must(t, w.keeper.EndLease(t.Context(), other.Key.ID, 1))
 	}
 	if code := w.verify(other.Token); code != record.CodeRevoked {
 		t.Errorf("after the lease was revoked the token is %s", code)
@@ -444,12 +442,8 @@ func TestAPostponedKeyIsTakenUpAgain(t *testing.T) {
 	w := newWorld(t)
 	id := w.create(lifecycle.Spec{Name: "a"}).Key.ID
 	intact, err := w.memory.Get(t.Context(), "key/"+id)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := w.memory.Put(t.Context(), &logical.StorageEntry{Key: "key/" + id, Value: []byte("{")}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, w.memory.Put(t.Context(), &logical.StorageEntry{Key: "key/" + id, Value: []byte("{")}))
 	w.crash()
 	w.clock.Advance(24 * time.Hour)
 	minute := w.clock.Now().Unix() / 60
@@ -470,9 +464,7 @@ func TestAPostponedKeyIsTakenUpAgain(t *testing.T) {
 			t.Fatalf("the tick answered %v", err)
 		}
 	}
-	if err := w.memory.Put(t.Context(), intact); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.memory.Put(t.Context(), intact))
 	w.run(2*time.Hour, func() { w.checkServed(id) })
 	w.expectLatest(id, 2)
 	w.check()
@@ -493,9 +485,7 @@ func TestRefileFindsLostKeys(t *testing.T) {
 	w.clock.Advance(30 * time.Hour)
 	w.mustTick()
 	for _, id := range []string{living, gone, "nobody"} {
-		if err := w.keeper.Reindex(t.Context(), id); err != nil {
-			t.Fatal(err)
-		}
+		must(t, w.keeper.Reindex(t.Context(), id))
 	}
 	w.counting.Reset()
 	if err := w.keeper.Reindex(t.Context(), living); err != nil || w.counting.Total().Writes() != 0 {
@@ -582,9 +572,7 @@ func TestARoleThatIsGone(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	id := w.create(lifecycle.Spec{Name: "a"}).Key.ID
-	if err := w.keeper.Store.DeleteRole(t.Context(), "r"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.keeper.Store.DeleteRole(t.Context(), "r"))
 	_, err := w.keeper.Rotate(t.Context(), id, lifecycle.RotateOverrides{}, byTest())
 	if !errors.Is(err, store.ErrDamaged) || !strings.Contains(err.Error(), `key "a"`) {
 		t.Errorf("Rotate = %v", err)
@@ -606,9 +594,7 @@ func TestRefileBringsBackWhatIsFiledTooLate(t *testing.T) {
 	w := newWorld(t)
 	id := w.create(lifecycle.Spec{Name: "a", Role: "r"}).Key.ID
 	right := w.key(id).DueMinute
-	if err := w.keeper.Store.CommitKey(t.Context(), w.key(id), w.key(id).Clone(), start.Add(365*24*time.Hour)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.keeper.Store.CommitKey(t.Context(), w.key(id), w.key(id).Clone(), start.Add(365*24*time.Hour)))
 	w.crash()
 	for range 2 {
 		if err := w.keeper.Reindex(t.Context(), id); err != nil || w.key(id).DueMinute != right {

@@ -34,9 +34,7 @@ func unread(t *testing.T, change func(*role.Role)) (w *world, o *outbox, id stri
 // outbox, and is not stored with the key.
 func (w *world) handed(o *outbox, id string, version int) {
 	w.t.Helper()
-	if err := w.keeper.CopyUnqueued(w.t.Context(), id); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, w.keeper.CopyUnqueued(w.t.Context(), id))
 	made, err := w.keeper.Store.Unseal(id, version, o.offered[version])
 	if err != nil {
 		w.t.Fatalf("version %d was offered %d bytes: %v", version, len(o.offered[version]), err)
@@ -54,9 +52,7 @@ func (w *world) handed(o *outbox, id string, version int) {
 func mustJSON(t *testing.T, v any) []byte {
 	t.Helper()
 	raw, err := json.Marshal(v)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return bytes.Trim(raw, `"`)
 }
 

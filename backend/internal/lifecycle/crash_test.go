@@ -118,9 +118,7 @@ func (w *world) deleteHalf(id string) {
 func (w *world) loseDueIndex() {
 	w.t.Helper()
 	for _, path := range append(w.memory.Paths("due/"), w.memory.Paths("dueh/")...) {
-		if err := w.memory.Delete(w.t.Context(), path); err != nil {
-			w.t.Fatal(err)
-		}
+		must(w.t, w.memory.Delete(w.t.Context(), path))
 	}
 	w.crash()
 }

@@ -85,9 +85,7 @@ func (w *world) open() {
 	w.faulty = storetest.NewFaulty(w.memory)
 	w.counting = storetest.NewCounting(w.faulty)
 	s, err := store.Open(w.t.Context(), w.counting, w.clock, w.rand, true)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	w.tracker = usage.New(w.clock.Now())
 	logger := hclog.NewNullLogger()
 	uses := usage.NewStore(w.tracker, s.UsagePages(), s.FirstUses(), w.clock, logger)
@@ -114,11 +112,14 @@ func (w *world) role(name string, change func(*role.Role)) {
 	r.Scopes = []string{"read"}
 	r.RotationPeriod, r.OverlapPeriod, r.RollbackWindow = 24*time.Hour, time.Hour, 2*time.Hour
 	change(r)
-	if err := r.Validate(); err != nil {
-		w.t.Fatal(err)
-	}
-	if err := w.keeper.Store.PutRole(w.t.Context(), r); err != nil {
-		w.t.Fatal(err)
+	must(w.t, r.Validate())
+	must(w.t, w.keeper.Store.PutRole(w.t.Context(), r))
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -130,9 +131,7 @@ func (w *world) create(spec lifecycle.Spec) *lifecycle.Result {
 		spec.Role = "r"
 	}
 	result, err := w.keeper.Create(w.t.Context(), spec, byTest())
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	w.note(result)
 	return result
 }
@@ -155,9 +154,7 @@ func (w *world) note(result *lifecycle.Result) {
 func (w *world) rotate(id string, overrides lifecycle.RotateOverrides) *lifecycle.Result {
 	w.t.Helper()
 	result, err := w.keeper.Rotate(w.t.Context(), id, overrides, byTest())
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	w.note(result)
 	return result
 }
@@ -182,17 +179,13 @@ func (w *world) edit(id string, change func(*keyring.Key)) {
 func (w *world) revoke(id string, o keyring.RevokeOptions, successor bool) {
 	w.t.Helper()
 	_, _, err := w.keeper.Revoke(w.t.Context(), id, o, successor, byTest())
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 }
 
 func (w *world) key(id string) *keyring.Key {
 	w.t.Helper()
 	k, err := w.keeper.Store.Key(w.t.Context(), id)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	return k
 }
 
@@ -200,9 +193,7 @@ func (w *world) key(id string) *keyring.Key {
 func (w *world) verify(text string) record.Code {
 	w.t.Helper()
 	parsed, err := token.Parse(text)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	k := w.key(parsed.KeyID)
 	if k == nil {
 		return record.CodeNotFound
@@ -210,9 +201,7 @@ func (w *world) verify(text string) record.Code {
 	limits := keyring.Limits{}
 	if k.Deleted.IsZero() {
 		r, err := w.keeper.RoleOf(w.t.Context(), k)
-		if err != nil {
-			w.t.Fatal(err)
-		}
+		must(w.t, err)
 		limits = r.Limits()
 	}
 	return k.Verify(w.keeper.Store.Now(), limits, record.Query{Digest: token.Sum(text)}).Code
@@ -244,9 +233,7 @@ func (w *world) tick() error {
 
 func (w *world) mustTick() {
 	w.t.Helper()
-	if err := w.tick(); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, w.tick())
 }
 
 // run lets d pass, with a tick now and in every minute for which something is indexed.
@@ -290,18 +277,14 @@ func (w *world) ids() []string {
 func (w *world) stored(id string) *keyring.Key {
 	w.t.Helper()
 	entry, err := w.memory.Get(w.t.Context(), "key/"+id)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	if entry == nil {
 		return nil
 	}
 	k := w.decoded[string(entry.Value)]
 	if k == nil {
 		k = &keyring.Key{}
-		if err := json.Unmarshal(entry.Value, k); err != nil {
-			w.t.Fatal(err)
-		}
+		must(w.t, json.Unmarshal(entry.Value, k))
 		if w.decoded == nil {
 			w.decoded = map[string]*keyring.Key{}
 		}
@@ -313,9 +296,7 @@ func (w *world) stored(id string) *keyring.Key {
 func (w *world) has(path string) bool {
 	w.t.Helper()
 	entry, err := w.memory.Get(w.t.Context(), path)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	return entry != nil
 }
 
@@ -526,9 +507,7 @@ func TestALeakedImportCannotComeBack(t *testing.T) {
 	const leaked = "imported-0123456789"
 	result := w.create(lifecycle.Spec{Name: "a", ImportToken: leaked})
 	w.revoke(result.Key.ID, keyring.RevokeOptions{Version: 1, Compromised: true, Force: true}, false)
-	if err := w.keeper.Delete(t.Context(), result.Key.ID, byTest()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.keeper.Delete(t.Context(), result.Key.ID, byTest()))
 	w.crash()
 	if _, err := w.keeper.Create(t.Context(), lifecycle.Spec{Name: "b", Role: "r", ImportToken: leaked}, byTest()); !errors.Is(err, lifecycle.ErrImported) {
 		t.Errorf("Create = %v", err)

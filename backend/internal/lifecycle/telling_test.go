@@ -32,9 +32,7 @@ type outbox struct {
 // tellTo makes o the outbox of w, as if there were a webhook.
 func (w *world) tellTo(o *outbox) {
 	w.t.Helper()
-	if err := w.keeper.Store.FlagHooks(w.t.Context()); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, w.keeper.Store.FlagHooks(w.t.Context()))
 	w.keeper.Outbox = o
 }
 
@@ -54,9 +52,7 @@ func (w *world) emit(id string, version int, reason, detail string) {
 		k.AddEvent(c, keyring.EventAnomalyDetected, version, detail)
 		return true
 	})
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 }
 
 func (o *outbox) Claimable(context.Context, *keyring.Key) (bool, string, error) {
@@ -193,9 +189,7 @@ func TestADeletionIsToldOnceItCanBe(t *testing.T) {
 	t.Parallel()
 	o := &outbox{fails: errors.New("outbox is down")}
 	w, id := telling(t, o)
-	if err := remove(w, id); err != nil {
-		t.Fatal(err)
-	}
+	must(t, remove(w, id))
 	next := w.create(lifecycle.Spec{Name: "client"}).Key.ID
 	o.fails = nil
 	w.run(10*time.Minute, nil)

@@ -47,9 +47,7 @@ func BenchmarkLoadKey(b *testing.B) {
 	for name, rotations := range map[string]int{"fresh": 0, "aged": 100} {
 		b.Run(name, func(b *testing.B) {
 			text, err := json.Marshal(agedKey("k", rotations))
-			if err != nil {
-				b.Fatal(err)
-			}
+			must(b, err)
 			const sample = 256
 			keys := make([]*keyring.Key, sample)
 			var before, after runtime.MemStats
@@ -79,9 +77,7 @@ func BenchmarkLoadKey(b *testing.B) {
 // per processor.
 func BenchmarkCachedVerify(b *testing.B) {
 	s, err := store.Open(b.Context(), storetest.NewMemory(), clock.NewManual(start), rand.Reader, true)
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	r := role.New("r")
 	if err := s.PutRole(b.Context(), r); err != nil {
 		b.Fatal(err)

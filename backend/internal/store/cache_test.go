@@ -43,9 +43,7 @@ func (w *world) upTo(g *gate, do func() error) (finish func()) {
 	return func() {
 		w.t.Helper()
 		close(g.open)
-		if err := <-done; err != nil {
-			w.t.Fatal(err)
-		}
+		must(w.t, <-done)
 	}
 }
 
@@ -200,9 +198,7 @@ func TestInvalidateForgetsWhatTheStoreWrote(t *testing.T) {
 		if !found(w) {
 			t.Fatalf("%q is not found", path)
 		}
-		if err := w.memory.Delete(t.Context(), path); err != nil {
-			t.Fatal(err)
-		}
+		must(t, w.memory.Delete(t.Context(), path))
 		if !found(w) {
 			t.Errorf("%q is not cached", path)
 		}
@@ -327,9 +323,7 @@ func TestASuccessorSharesLocksAndCaches(t *testing.T) {
 	go func() { locked <- w.store.LockKey("a") }()
 	next := k.Clone()
 	next.Disabled = true
-	if err := former.CommitKey(t.Context(), k, next, minutes(5)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, former.CommitKey(t.Context(), k, next, minutes(5)))
 	select {
 	case <-locked:
 		t.Fatal("both hold the lock of the key")

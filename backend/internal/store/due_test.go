@@ -218,9 +218,7 @@ func TestAMarkerPerHour(t *testing.T) {
 	}
 	w.clock.Advance(10 * time.Hour)
 	w.dueMinutes()
-	if err := w.store.RemoveMarkers(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.store.RemoveMarkers(t.Context()))
 	if got := w.memory.Paths("dueh/"); !slices.Equal(got, want[2:]) && !slices.Equal(got, want[1:]) {
 		t.Errorf("markers of what was not worked off are %q", got)
 	}
@@ -310,13 +308,9 @@ func TestAnEntryWrittenWhileItsMinuteIsClosed(t *testing.T) {
 			land("before the list")
 			found := w.dueIn(due[0])
 			land("after the list")
-			if err := w.store.MinuteDone(t.Context(), due[0]); err != nil {
-				t.Fatal(err)
-			}
+			must(t, w.store.MinuteDone(t.Context(), due[0]))
 			land("after the minute is done")
-			if err := w.store.RemoveMarkers(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, w.store.RemoveMarkers(t.Context()))
 			land("after the hour is swept")
 			w.clock.Advance(time.Minute)
 			found = append(found, w.tick()...)

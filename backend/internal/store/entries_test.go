@@ -29,9 +29,7 @@ func TestUnknownFieldsSurviveARewrite(t *testing.T) {
 	w := newWorld(t)
 	w.create("a", minutes(5))
 	w.putRole()
-	if err := w.store.UpdateConfig(t.Context(), func(*store.Config) error { return nil }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.store.UpdateConfig(t.Context(), func(*store.Config) error { return nil }))
 	paths := []string{"mount/state", "config", "role/r", "key/a"}
 	for _, path := range paths {
 		w.raw(path, strings.Replace(w.stored(path), "{", `{"from_the_future":{"x":[1,"two"]},`, 1))
@@ -43,12 +41,8 @@ func TestUnknownFieldsSurviveARewrite(t *testing.T) {
 	w.commit(w.key("a"), minutes(90))
 	r := w.role().Clone()
 	r.MaxVersions++
-	if err := w.store.PutRole(t.Context(), r); err != nil {
-		t.Fatal(err)
-	}
-	if err := w.store.UpdateConfig(t.Context(), func(c *store.Config) error { c.LeakRate = 1; return nil }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.store.PutRole(t.Context(), r))
+	must(t, w.store.UpdateConfig(t.Context(), func(c *store.Config) error { c.LeakRate = 1; return nil }))
 	w.imported("imported", "imported")
 	for _, path := range paths {
 		if got := w.stored(path); !strings.Contains(got, `"from_the_future":{"x":[1,"two"]}`) {
@@ -104,13 +98,9 @@ func TestDamageIsReportedWithoutItsBytes(t *testing.T) {
 	k.CustomMetadata = map[string]string{"m": "v"}
 	k.Requests = []keyring.Request{{ID: "i", Parameters: "p", Version: 1, Time: start}}
 	k.History = []keyring.Event{{Time: start, Type: keyring.EventKeyCreated}}
-	if err := w.store.CommitKey(t.Context(), nil, k, minutes(5)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.store.CommitKey(t.Context(), nil, k, minutes(5)))
 	w.putRole()
-	if err := w.store.UpdateConfig(t.Context(), func(*store.Config) error { return nil }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.store.UpdateConfig(t.Context(), func(*store.Config) error { return nil }))
 	reads := map[string]func(s *store.Store) error{
 		"key/a":       func(s *store.Store) error { _, err := s.Key(t.Context(), "a"); return err },
 		"name/name-a": func(s *store.Store) error { _, err := s.KeyByName(t.Context(), "name-a"); return err },
@@ -162,14 +152,10 @@ func damages(t *testing.T, intact, marker string) []string {
 		all = append(all, intact[:i], intact[:i]+marker, intact[:i]+marker+intact[i:])
 	}
 	var root any
-	if err := json.Unmarshal([]byte(intact), &root); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal([]byte(intact), &root))
 	replaced := func() {
 		text, err := json.Marshal(root)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		all = append(all, string(text))
 	}
 	var walk func(v any)
@@ -245,9 +231,7 @@ func TestSealedTokensOpenOnlyWhereTheyBelong(t *testing.T) {
 	w := newWorld(t)
 	const secret = "tm_live_the-whole-secret-of-a-key"
 	sealed, err := w.store.Seal("a", 1, secret)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if got, err := w.store.Unseal("a", 1, sealed); err != nil || got != secret {
 		t.Fatalf("Unseal = %q, %v", got, err)
 	}
@@ -289,14 +273,10 @@ func TestNoSecretIsStoredInTheClear(t *testing.T) {
 	for i, secret := range secrets {
 		k := testKey(fmt.Sprintf("k%d", i))
 		sealed, err := w.store.Seal(k.ID, 1, secret)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		k.Versions[0].Digest, k.Versions[0].Sealed = token.Sum(secret), sealed
 		k.Imported, k.Versions[0].Imported = i == 1, i == 1
-		if err := w.store.CommitKey(t.Context(), nil, k, minutes(5)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, w.store.CommitKey(t.Context(), nil, k, minutes(5)))
 		digests = append(digests, token.Sum(secret).Hex())
 	}
 	if err := storetest.Scan(w.memory, secrets...); err != nil {
@@ -349,24 +329,16 @@ func TestLookupOfAnImportAsksOnlyOnce(t *testing.T) {
 func (w *world) compromise(k *keyring.Key) *keyring.Key {
 	w.t.Helper()
 	next, err := k.Revoke(keyring.Cause{Now: w.clock.Now()}, role.New("r").Policy(), keyring.RevokeOptions{Version: 1, Compromised: true, Force: true})
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	if err := w.store.CommitKey(w.t.Context(), k, next, time.Time{}); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
+	must(w.t, w.store.CommitKey(w.t.Context(), k, next, time.Time{}))
 	return next
 }
 
 func (w *world) remove(k *keyring.Key) {
 	w.t.Helper()
 	tomb := k.Tombstone(keyring.Cause{Now: w.clock.Now()}, w.store.Cleanup(k))
-	if err := w.store.CommitKey(w.t.Context(), k, tomb, w.clock.Now()); err != nil {
-		w.t.Fatal(err)
-	}
-	if err := w.store.FinishDelete(w.t.Context(), tomb); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, w.store.CommitKey(w.t.Context(), k, tomb, w.clock.Now()))
+	must(w.t, w.store.FinishDelete(w.t.Context(), tomb))
 }
 
 func importedKey(id, secret string) *keyring.Key {
@@ -378,18 +350,14 @@ func importedKey(id, secret string) *keyring.Key {
 func (w *world) imported(id, secret string) *keyring.Key {
 	w.t.Helper()
 	k := importedKey(id, secret)
-	if err := w.store.CommitKey(w.t.Context(), nil, k, minutes(5)); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, w.store.CommitKey(w.t.Context(), nil, k, minutes(5)))
 	return k
 }
 
 func (w *world) byImport(secret string) *keyring.Key {
 	w.t.Helper()
 	k, err := w.store.KeyByImport(w.t.Context(), token.Sum(secret), func() error { return nil })
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	return k
 }
 
@@ -438,9 +406,7 @@ func TestAnUnfinishedDeletionTakesNothingFromASuccessor(t *testing.T) {
 	old := w.imported("old", secret)
 	old = w.commit(old, minutes(5))
 	tomb := old.Tombstone(keyring.Cause{Now: start}, w.store.Cleanup(old))
-	if err := w.store.CommitKey(t.Context(), old, tomb, start); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.store.CommitKey(t.Context(), old, tomb, start))
 	heir := importedKey("heir", secret)
 	heir.Name = old.Name
 	inherited := func(w *world) {
@@ -463,18 +429,12 @@ func TestAnUnfinishedDeletionTakesNothingFromASuccessor(t *testing.T) {
 			runtime.Gosched() // lets the other get as far as it can
 		}
 		finish()
-		if err := <-created; err != nil {
-			t.Fatal(err)
-		}
+		must(t, <-created)
 		inherited(w)
 	}
 	// Here the new key was made first.
-	if err := w.store.CommitKey(t.Context(), nil, heir.Clone(), minutes(5)); err != nil {
-		t.Fatal(err)
-	}
-	if err := w.store.FinishDelete(t.Context(), tomb); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.store.CommitKey(t.Context(), nil, heir.Clone(), minutes(5)))
+	must(t, w.store.FinishDelete(t.Context(), tomb))
 	inherited(w)
 }
 
@@ -541,9 +501,7 @@ func TestMembersAreFoundByShard(t *testing.T) {
 		want[id] = true
 	}
 	for part, err := range w.store.Members(t.Context(), "r", 0) {
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, id := range part.IDs {
 			if !want[id] {
 				t.Errorf("%q is there twice, or not a member", id)
@@ -557,9 +515,7 @@ func TestMembersAreFoundByShard(t *testing.T) {
 	if ids, more, err := w.store.SomeMembers(t.Context(), "none", 1); err != nil || len(ids) != 0 || more {
 		t.Errorf("an empty role has %q, %v, %v", ids, more, err)
 	}
-	if err := w.store.DropMember(t.Context(), "r", "k0"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.store.DropMember(t.Context(), "r", "k0"))
 	if got := len(w.memory.Paths("member/r/")); got != 399 {
 		t.Errorf("%d members are left", got)
 	}

@@ -67,9 +67,7 @@ func TestAFailedWriteThatLandsLaterIsSeen(t *testing.T) {
 			}
 			w.clock.Advance(59 * time.Second)
 			kind.seen(w) // nor does a later read, as long as the write may still take effect
-			if err := w.faulty.Release(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, w.faulty.Release())
 			if !kind.seen(w) {
 				t.Fatal("after the write arrived, what was there before is still answered")
 			}

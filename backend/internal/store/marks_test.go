@@ -45,9 +45,7 @@ func (w *world) expectNoneMadeUp(ids []string, when string) {
 
 func (w *world) checkMarks() {
 	w.t.Helper()
-	if err := w.store.CheckMarks(w.t.Context()); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, w.store.CheckMarks(w.t.Context()))
 }
 
 func (w *world) inCharge(name, entry string) {
@@ -80,9 +78,7 @@ func strangers(t *testing.T, n int) []string {
 	ids := make([]string, n)
 	for i := range ids {
 		id, err := token.NewID(rand.Reader)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		ids[i] = id
 	}
 	return ids
@@ -100,9 +96,7 @@ func TestMadeUpIDsAreKnownByTheirMarks(t *testing.T) {
 		}
 	}
 	right("in a new mount")
-	if err := w.store.PutFenceEntry(t.Context(), "0000000001-a"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.store.PutFenceEntry(t.Context(), "0000000001-a"))
 	w.restart()
 	w.expectNoneMadeUp(all, "before it is known who was in charge")
 	own = append(own, w.newIDs(1000)...)
@@ -220,9 +214,7 @@ func TestAChangeOfTheMountKeepsWhatAnotherNodeWrote(t *testing.T) {
 		t.Fatal(err)
 	}
 	other.store.Invalidate("mount/state")
-	if err := other.store.FlagHooks(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, other.store.FlagHooks(t.Context()))
 	if state := w.stored("mount/state"); !strings.Contains(state, `"has_imports":true`) || !strings.Contains(state, `"has_hooks":true`) {
 		t.Error("the flag that another node has set is lost")
 	}
@@ -248,9 +240,7 @@ func TestMarksAreUsedOnlyOnceItIsStoredWhoWasInCharge(t *testing.T) {
 		}
 		w.faulty.Heal()
 		if err == nil {
-			if err := w.store.DropFenceEntry(t.Context(), "0000000002-b"); err != nil {
-				t.Fatal(err)
-			}
+			must(t, w.store.DropFenceEntry(t.Context(), "0000000002-b"))
 		}
 		w.restart()
 		w.checkMarks()

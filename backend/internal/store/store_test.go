@@ -46,9 +46,7 @@ func (w *world) open(options ...func(*store.Options)) {
 	w.faulty = storetest.NewFaulty(w.memory)
 	w.counting = storetest.NewCounting(w.faulty)
 	s, err := store.Open(w.t.Context(), w.counting, w.clock, rand.Reader, true, options...)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	w.store = s
 }
 
@@ -69,27 +67,21 @@ func testKey(id string) *keyring.Key {
 func (w *world) create(id string, due time.Time) *keyring.Key {
 	w.t.Helper()
 	k := testKey(id)
-	if err := w.store.CommitKey(w.t.Context(), nil, k, due); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, w.store.CommitKey(w.t.Context(), nil, k, due))
 	return k
 }
 
 func (w *world) commit(k *keyring.Key, due time.Time) *keyring.Key {
 	w.t.Helper()
 	next := k.Clone()
-	if err := w.store.CommitKey(w.t.Context(), k, next, due); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, w.store.CommitKey(w.t.Context(), k, next, due))
 	return next
 }
 
 func (w *world) key(id string) *keyring.Key {
 	w.t.Helper()
 	k, err := w.store.Key(w.t.Context(), id)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	return k
 }
 
@@ -97,9 +89,7 @@ func (w *world) key(id string) *keyring.Key {
 func (w *world) owner(name string) string {
 	w.t.Helper()
 	k, err := w.store.KeyByName(w.t.Context(), name)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	if k == nil {
 		return ""
 	}
@@ -109,36 +99,28 @@ func (w *world) owner(name string) string {
 // putRole stores the role "r".
 func (w *world) putRole() {
 	w.t.Helper()
-	if err := w.store.PutRole(w.t.Context(), role.New("r")); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, w.store.PutRole(w.t.Context(), role.New("r")))
 }
 
 // role returns the role "r", or nil.
 func (w *world) role() *role.Role {
 	w.t.Helper()
 	r, err := w.store.Role(w.t.Context(), "r")
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	return r
 }
 
 func (w *world) dueMinutes() []int64 {
 	w.t.Helper()
 	minutes, err := w.store.DueMinutes(w.t.Context())
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	return minutes
 }
 
 func (w *world) dueIn(minute int64) []string {
 	w.t.Helper()
 	ids, err := w.store.DueIn(w.t.Context(), minute)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	return ids
 }
 
@@ -149,18 +131,12 @@ func (w *world) tick() []string {
 	for _, m := range w.dueMinutes() {
 		ids := w.dueIn(m)
 		for _, id := range ids {
-			if err := w.store.DropDue(w.t.Context(), m, id); err != nil {
-				w.t.Fatal(err)
-			}
+			must(w.t, w.store.DropDue(w.t.Context(), m, id))
 		}
 		all = append(all, ids...)
-		if err := w.store.MinuteDone(w.t.Context(), m); err != nil {
-			w.t.Fatal(err)
-		}
+		must(w.t, w.store.MinuteDone(w.t.Context(), m))
 	}
-	if err := w.store.RemoveMarkers(w.t.Context()); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, w.store.RemoveMarkers(w.t.Context()))
 	return all
 }
 
@@ -174,21 +150,24 @@ func (w *world) expectTick(want ...string) {
 
 func (w *world) raw(path, value string) {
 	w.t.Helper()
-	if err := w.memory.Put(w.t.Context(), &logical.StorageEntry{Key: path, Value: []byte(value)}); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, w.memory.Put(w.t.Context(), &logical.StorageEntry{Key: path, Value: []byte(value)}))
 }
 
 func (w *world) stored(path string) string {
 	w.t.Helper()
 	entry, err := w.memory.Get(w.t.Context(), path)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	if entry == nil {
 		return ""
 	}
 	return string(entry.Value)
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func minutes(m int) time.Time { return start.Add(time.Duration(m) * time.Minute) }
@@ -258,9 +237,7 @@ func TestImportsTakeAtMostSixWritesOnceThereWasOne(t *testing.T) {
 	w := newWorld(t)
 	w.imported("a", "a")
 	w.counting.Reset()
-	if err := w.store.CommitKey(t.Context(), nil, importedKey("b", "b"), minutes(11)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.store.CommitKey(t.Context(), nil, importedKey("b", "b"), minutes(11)))
 	if got := w.counting.Total().Writes(); got > 6 {
 		t.Errorf("an import took %d writes: %v", got, w.counting.Ops())
 	}
@@ -270,9 +247,7 @@ func TestRolesAndConfigAreReadOnce(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.putRole()
-	if err := w.store.UpdateConfig(t.Context(), func(c *store.Config) error { c.LeakRate = 7; return nil }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.store.UpdateConfig(t.Context(), func(c *store.Config) error { c.LeakRate = 7; return nil }))
 	w.restart()
 	w.counting.Reset()
 	for range 3 {
@@ -286,9 +261,7 @@ func TestRolesAndConfigAreReadOnce(t *testing.T) {
 	if got := w.counting.Total(); got != (storetest.Counts{Get: 2}) {
 		t.Errorf("reads took %v", got)
 	}
-	if err := w.store.DeleteRole(t.Context(), "r"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.store.DeleteRole(t.Context(), "r"))
 	if got := w.role(); got != nil {
 		t.Errorf("a deleted role is still there: %v", got)
 	}

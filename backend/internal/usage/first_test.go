@@ -247,9 +247,7 @@ func TestANoteThatCannotBeReadIsNotDrained(t *testing.T) {
 	for _, data := range []string{"{", `{"schema": 99, "uses": []}`, `{"schema": 1, "uses": 7}`} {
 		const path = "firstuse/0000000000000007"
 		memory, logs := storetest.NewMemory(), &strings.Builder{}
-		if err := memory.Put(t.Context(), &logical.StorageEntry{Key: path, Value: []byte(data)}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, memory.Put(t.Context(), &logical.StorageEntry{Key: path, Value: []byte(data)}))
 		s := &shelf{Storage: memory}
 		tracker := usage.New(at(-time.Hour))
 		b := usage.NewStore(tracker, pagesIn(s), notesIn(s), clock.NewManual(start), hclog.New(&hclog.LoggerOptions{Output: logs}))
@@ -265,9 +263,7 @@ func TestANoteThatCannotBeReadIsNotDrained(t *testing.T) {
 		if left := memory.Paths("firstuse/"); len(left) != 1 {
 			t.Errorf("of the notes there are %v", left)
 		}
-		if err := memory.Delete(t.Context(), path); err != nil {
-			t.Fatal(err)
-		}
+		must(t, memory.Delete(t.Context(), path))
 		b.Recover(t.Context())
 		wantDrained(t, true, b.Drained(t.Context(), rolling("k"), 1, quiet, at(100*time.Hour)))
 	}

@@ -258,9 +258,7 @@ func TestAClockThatIsAheadForAMinuteDropsNoHours(t *testing.T) {
 		h.flush()
 	}
 	use, err := h.store.Read(t.Context(), "k", h.clock.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for hour := range 3 {
 		slot := fmt.Sprint(monday.Unix()/3600 + int64(hour))
 		if n := use[1].Sources["c|eu"].Hours[slot]; n != 10 {

@@ -34,15 +34,11 @@ func TestRefusalsAreKeptWithTheUse(t *testing.T) {
 	wants("counted", want)
 	tracker.putBack(map[string]page.Delta{"k": tracker.takeUnflushed("k")})
 	wants("put back", want)
-	if err := b.Flush(t.Context(), noon, time.Hour); err != nil {
-		t.Fatal(err)
-	}
+	must(t, b.Flush(t.Context(), noon, time.Hour))
 	wants("flushed", want)
 	refuse(noon.Add(time.Hour), "c|eu", 1, verdicts.CodeRetired)
 	want[verdicts.CodeRetired] = RefusalCount{Count: 6, Last: noon.Add(time.Hour)}
 	wants("counted again", want)
-	if err := b.Flush(t.Context(), noon.Add(time.Hour), time.Hour); err != nil {
-		t.Fatal(err)
-	}
+	must(t, b.Flush(t.Context(), noon.Add(time.Hour), time.Hour))
 	wants("flushed again", want)
 }

@@ -37,9 +37,7 @@ func twoPages(t *testing.T) *storetest.Memory {
 	t.Helper()
 	memory := storetest.NewMemory()
 	for _, name := range []string{"0", "1"} {
-		if err := memory.Put(t.Context(), &logical.StorageEntry{Key: "usage/" + name, Value: []byte(`{"schema":1,"keys":{}}`)}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, memory.Put(t.Context(), &logical.StorageEntry{Key: "usage/" + name, Value: []byte(`{"schema":1,"keys":{}}`)}))
 	}
 	return memory
 }
@@ -204,9 +202,7 @@ func TestFirstUsesAreBounded(t *testing.T) { //nolint:paralleltest // see above
 		for n := range firsts {
 			firsts[n] = &usage.FirstUse{KeyID: fmt.Sprintf("key%09d", i+n), Version: 1, Source: fmt.Sprintf("entity:0f5c3e9a-7d10-4c1b-9f0e-%012d|eu", i+n), At: start}
 		}
-		if err := b.SaveFirstUses(t.Context(), firsts...); err != nil {
-			t.Fatal(err)
-		}
+		must(t, b.SaveFirstUses(t.Context(), firsts...))
 	}
 	took := heap() - before
 	t.Logf("%d first uses: %d writes, %d KiB", keys, notes.puts, took>>10)

@@ -53,6 +53,13 @@ func (d drawer) List(context.Context, string) ([]string, error) {
 
 var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func drawered() (drawer, *Tracker, *Store) {
 	d, tracker := drawer{}, New(noon)
 	return d, tracker, NewStore(tracker, d.folder(), drawer{}.folder(), clock.NewManual(noon), hclog.NewNullLogger())
@@ -64,9 +71,7 @@ func recordsOf(t *testing.T, stored []byte) map[string]json.RawMessage {
 	var p struct {
 		Keys map[string]json.RawMessage `json:"keys"`
 	}
-	if err := json.Unmarshal(stored, &p); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal(stored, &p))
 	return p.Keys
 }
 
@@ -87,14 +92,10 @@ func TestSourcesInMemoryAreThoseOfThePages(t *testing.T) {
 		for range random.IntN(3) {
 			b.Forget(fmt.Sprint("key", random.IntN(1000)))
 		}
-		if err := b.Flush(t.Context(), noon.Add(time.Duration(round)*time.Hour), 168*time.Hour); err != nil {
-			t.Fatal(err)
-		}
+		must(t, b.Flush(t.Context(), noon.Add(time.Duration(round)*time.Hour), 168*time.Hour))
 		for name, data := range d {
 			p, err := page.Decode(data)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			got := b.index.sources.get(name)
 			if got == nil {
 				t.Fatalf("round %d: there are no sources of page %s", round, name)
@@ -120,9 +121,7 @@ func TestADamagedRecordHarmsNoOther(t *testing.T) {
 	for _, id := range []string{"broken", "sound"} {
 		tracker.Record(noon, id, 1, "c|eu", true)
 	}
-	if err := b.Flush(t.Context(), noon, time.Hour); err != nil {
-		t.Fatal(err)
-	}
+	must(t, b.Flush(t.Context(), noon, time.Hour))
 	for _, id := range []string{"broken", "sound"} {
 		if first := tracker.Record(noon, id, 1, "c|us", true); b.SaveFirstUses(t.Context(), first) != nil {
 			t.Fatalf("a first use of the %s one cannot be stored", id)
@@ -170,9 +169,7 @@ func TestHoursOfIdleKeysGo(t *testing.T) {
 	tracker.Record(noon, "idle", 1, "c|eu", true)
 	used := func(at time.Time) string {
 		tracker.Record(at, "busy", 1, "c|eu", true)
-		if err := b.Flush(t.Context(), at, 2*time.Hour); err != nil {
-			t.Fatal(err)
-		}
+		must(t, b.Flush(t.Context(), at, 2*time.Hour))
 		return keyUse()
 	}
 	first := used(noon)
@@ -252,9 +249,7 @@ func TestWhatIsToldIsNotedNoMore(t *testing.T) {
 	_, tracker, b := drawered()
 	use := func(version int, source string) {
 		t.Helper()
-		if err := b.SaveFirstUses(t.Context(), tracker.Record(noon, "k", version, source, true)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, b.SaveFirstUses(t.Context(), tracker.Record(noon, "k", version, source, true)))
 	}
 	journaled := func(want ...int) {
 		t.Helper()
@@ -296,9 +291,7 @@ func TestAMonthOf100000KeysIsBounded(t *testing.T) {
 		one := page.New()
 		one.Add("", page.Delta{1: {"entity:0f5c3e9a-7d10-4c1b-9f0e-1c2d3e4f5a6b|eu": add, "entity:0f5c3e9a-7d10-4c1b-9f0e-1c2d3e4f5a6b|us": add}}, page.OldestAt(noon, b.retention))
 		stored, err := page.Encode(one)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		keyUse := recordsOf(t, stored)[""]
 		ids := make([]string, keys)
 		for i := range ids {
@@ -333,9 +326,7 @@ func TestAMonthOf100000KeysIsBounded(t *testing.T) {
 		}
 		flushes := 0
 		for ; !b.Idle(); flushes++ {
-			if err := b.Flush(t.Context(), noon, 168*time.Hour); err != nil {
-				t.Fatal(err)
-			}
+			must(t, b.Flush(t.Context(), noon, 168*time.Hour))
 		}
 		largest, sum := 0, 0
 		for _, data := range d {

@@ -29,6 +29,13 @@ func rolling(id string) *keyring.Key {
 	}}
 }
 
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func drained(tracker *usage.Tracker, id string, now time.Time) keyring.DrainVerdict {
 	return tracker.Drained(rolling(id), 1, quiet, now)
 }

@@ -64,9 +64,7 @@ func TestNetworksThatAreDroppedAreUnknown(t *testing.T) {
 	}
 	of := func(p *Page, version int, source string) Networks {
 		k, err := p.Key("k")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return k.Versions[version][source].AllNetworks()
 	}
 	p := New()
@@ -101,9 +99,7 @@ func TestNetworksThatAreDroppedAreUnknown(t *testing.T) {
 			p.KeepNetworks("k", hour(1000))
 		}
 		stored, err := Encode(p)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if p, err = Decode(stored); err != nil {
 			t.Fatal(err)
 		}
@@ -122,9 +118,7 @@ func TestNetworksThatAreDroppedAreUnknown(t *testing.T) {
 func TestNetworksOfOlderPluginsAreUnknown(t *testing.T) {
 	t.Parallel()
 	p, err := Decode([]byte(`{"schema":2,"serial":7,"keys":{"k":{"v":{"1":{"c|eu":{"c":12,"l":1767574200000,"f":490992,"h":"8PsdDA=="}}}}}}`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	last := time.UnixMilli(1767574200000)
 	var n Networks
 	n.Add(net4(1), last.Add(time.Hour))

@@ -17,6 +17,13 @@ import (
 	verdicts "github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestASeriesIsOneString checks that a series is stored as one string, reads back
 // unchanged, and takes as many bytes as size returns.
 func TestASeriesIsOneString(t *testing.T) {
@@ -63,9 +70,7 @@ func TestAPageOfSchema1IsRead(t *testing.T) {
 	p, err := Decode([]byte(`{"schema":1,"serial":3,"keys":{"k":{"v":{
 		"1":{"c|eu":{"c":12,"f":490000,"h":{"490003":5,"490000":7}},"c|us":{"c":1,"h":{"490003":1}},"c|none":null},
 		"2":{"c|eu":{"c":2,"h":{"490004":2,"":9,"x":9,"-4":9}}}},"later":1}},"later":{"a":1}}`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	p.Trim(Oldest{})
 	data, err := Encode(p)
 	if err != nil || !strings.Contains(string(data), `"schema":2`) || !strings.Contains(string(data), `"later":1`) || !strings.Contains(string(data), `"later":{"a":1}`) || strings.Contains(string(data), `490000":`) {
@@ -75,9 +80,7 @@ func TestAPageOfSchema1IsRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	k, err := p.Key("k")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for what, c := range map[string]struct{ got, want Series }{
 		"totals":  {k.Totals, Series{{490_000, 7}, {490_003, 6}, {490_004, 2}}},
 		"1 in eu": {k.Versions[1]["c|eu"].Hours, Series{{490_000, 7}, {490_003, 5}}},
@@ -191,17 +194,13 @@ func fullWeek(keys int) *Page {
 func TestAReadDecodesOneKey(t *testing.T) { //nolint:paralleltest // it compares times
 	const keys = 80
 	data, err := Encode(fullWeek(keys))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	timed := func(f func(*Page)) time.Duration {
 		best := time.Duration(math.MaxInt64)
 		for range 20 {
 			began := time.Now()
 			p, err := Decode(data)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			f(p)
 			best = min(best, time.Since(began))
 		}
