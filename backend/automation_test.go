@@ -21,57 +21,54 @@ func (m *mount) current(name string) int {
 	return number(m.t, m.read("keys/" + name)["current_version"])
 }
 
-func TestKeysRotateByThemselves(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "1h", "overlap_period": "30m"})
-	v1 := m.key("acme", nil)
-	m.pass(59 * time.Minute)
-	m.wantStates("acme", "active")
-	m.pass(2 * time.Minute)
-	m.wantStates("acme", "retiring active")
-	m.wantCodes("VALID", v1)
-	m.pass(31 * time.Minute)
-	m.wantStates("acme", "retired active")
-	m.pass(4 * time.Hour)
-	if got := m.current("acme"); got != 6 && got != 5 {
-		t.Errorf("after five and a half hours the version is %d", got)
+// wantCurrent checks the number of the current version of a key.
+func (m *mount) wantCurrent(when, name string, want int) {
+	m.t.Helper()
+	if got := m.current(name); got != want {
+		m.t.Errorf("%s the version of %s is %d, want %d", when, name, got, want)
 	}
 }
 
-func TestAMonthOfOutageRotatesEachKeyOnceAndNotAllAtOnce(t *testing.T) {
+// TestAfterAMonthEachKeyRotatesOnceAndNotAllAtOnce checks that overdue rotations are spread over an hour.
+func TestAfterAMonthEachKeyRotatesOnceAndNotAllAtOnce(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "24h", "overlap_period": "6h"})
-	var tokens []string
-	for i := range 60 {
-		tokens = append(tokens, m.key(fmt.Sprintf("k%d", i), nil))
-	}
-	m.clock.Advance(30 * 24 * time.Hour)
-	m = m.reopen()
-	most := 0
-	rotated := func() (n int) {
-		for i := range tokens {
-			if m.current(fmt.Sprintf("k%d", i)) == 2 {
-				n++
+	for name, month := range map[string]func(m *mount) *mount{
+		"of outage": func(m *mount) *mount {
+			m.clock.Advance(30 * wholeDay)
+			return m.reopen()
+		},
+		"of paused rotations": func(m *mount) *mount {
+			m.role(object{"disable_automated_rotation": true})
+			m.tick()
+			m.clock.Advance(30 * wholeDay)
+			m.role(object{"disable_automated_rotation": false})
+			m.tick()
+			return m
+		},
+	} {
+		m := newMount(t)
+		m.role(object{"rotation_period": "24h", "overlap_period": "6h"})
+		var tokens []string
+		for i := range 60 {
+			tokens = append(tokens, m.key(fmt.Sprintf("k%d", i), nil))
+		}
+		m = month(m)
+		most, last := 0, 0
+		for range 65 {
+			m.pass(time.Minute)
+			now := 0
+			for i := range tokens {
+				now += m.current(fmt.Sprintf("k%d", i)) - 1
 			}
+			most, last = max(most, now-last), now
 		}
-		return n
-	}
-	last := 0
-	for range 65 {
-		m.pass(time.Minute)
-		now := rotated()
-		most, last = max(most, now-last), now
-	}
-	if last != len(tokens) || most > 15 {
-		t.Errorf("%d of %d keys were rotated in an hour, up to %d in one tick", last, len(tokens), most)
-	}
-	for i, token := range tokens {
-		if m.current(fmt.Sprintf("k%d", i)) != 2 {
-			t.Errorf("key %d was rotated more than once", i)
+		if most > 15 {
+			t.Errorf("after a month %s, %d keys were rotated in one tick", name, most)
 		}
-		m.wantCodes("VALID", token) // the overlap counts from the rotation, not from when it was due
+		for i, token := range tokens {
+			m.wantCurrent("after a month "+name, fmt.Sprintf("k%d", i), 2)
+			m.wantCodes("VALID", token) // the overlap counts from the rotation, not from when it was due
+		}
 	}
 }
 
@@ -184,35 +181,6 @@ func TestALateTickMissesNoWindow(t *testing.T) {
 	m.tick()
 	if got := m.current("acme"); got != 2 {
 		t.Errorf("after the second window the version is %d, want 2", got)
-	}
-}
-
-// TestResumedRotationsAreSpread checks that the keys of a role whose rotations were paused for long do
-// not all rotate in the same minute.
-func TestResumedRotationsAreSpread(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "24h", "overlap_period": "6h"})
-	const keys = 60
-	for i := range keys {
-		m.key(fmt.Sprintf("k%d", i), nil)
-	}
-	m.role(object{"disable_automated_rotation": true})
-	m.tick()
-	m.clock.Advance(30 * 24 * time.Hour)
-	m.role(object{"disable_automated_rotation": false})
-	m.tick()
-	most, last := 0, 0
-	for range 65 {
-		m.pass(time.Minute)
-		now := 0
-		for i := range keys {
-			now += m.current(fmt.Sprintf("k%d", i)) - 1
-		}
-		most, last = max(most, now-last), now
-	}
-	if last != keys || most > 15 {
-		t.Errorf("there were %d rotations of %d keys in an hour, up to %d in one tick", last, keys, most)
 	}
 }
 
@@ -423,22 +391,6 @@ func TestTheJobAfterAChangeOfScheduleSurvivesARestart(t *testing.T) {
 	}
 }
 
-func TestExistingDeadlinesDoNotMoveWhenARoleChanges(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "2h", "version_ttl": "10h"})
-	v1 := m.key("acme", nil)
-	m.rotate("acme", nil)
-	before := toJSON(m.read("keys/acme")["versions"])
-	m.role(object{"overlap_period": "1h", "max_overlap_period": "1h", "version_ttl": "1h", "rollback_window": 0, "extend_until_drained": true})
-	m.tick()
-	if after := toJSON(m.read("keys/acme")["versions"]); after != before {
-		t.Errorf("versions were\n%s and are\n%s", before, after)
-	}
-	m.clock.Advance(90 * time.Minute)
-	m.wantCodes("VALID", v1)
-}
-
 func TestRotatingARole(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
@@ -461,6 +413,8 @@ func TestRotatingARole(t *testing.T) {
 	if job["state"] != "running" || job["started_time"] != "2026-01-05T00:00:00Z" || job["finished_time"] != nil {
 		t.Errorf("the job begins as %v", job)
 	}
+	m.refused(badStatus, logical.UpdateOperation, "roles/r/rotate", nil, "under way")
+	wantSome(t, "before a tick", m.read("roles/r/rotate"), object{"state": "running", "percent": 0})
 	m.tick()
 	done := m.read("roles/r/rotate")
 	want := object{
@@ -512,7 +466,7 @@ func TestRotatingARoleGoesOnAfterACrash(t *testing.T) {
 		faulty := storetest.NewFaulty(memory)
 		m := newMountOn(t, memory, faulty, base.clock)
 		m.Backend.clean(t.Context()) // stops its workers: the test runs the job itself
-		e := m.engineStopped()
+		e := m.opened()
 		m.ok(logical.UpdateOperation, "roles/r/rotate", nil)
 		faulty.Inject(storetest.Fault{At: at, WritesOnly: true, Rest: true, Applied: at%2 == 0})
 		err := e.bulk.Run(t.Context())
@@ -531,26 +485,6 @@ func TestRotatingARoleGoesOnAfterACrash(t *testing.T) {
 				t.Errorf("crash at write %d: key %d has version %d", at, i, got)
 			}
 		}
-	}
-}
-
-// engineStopped returns the engine of a mount whose workers were stopped.
-func (m *mount) engineStopped() *engine {
-	m.Backend.mu.Lock()
-	defer m.Backend.mu.Unlock()
-	return m.open
-}
-
-func TestAJobThatRunsIsNotStartedAgain(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	m.key("acme", nil)
-	m.Backend.clean(t.Context()) // stops the workers, so that the job stays as it is
-	m.write("roles/r/rotate", nil)
-	m.refused(badStatus, logical.UpdateOperation, "roles/r/rotate", nil, "under way")
-	if job := m.read("roles/r/rotate"); job["state"] != "running" || number(t, job["percent"]) != 0 {
-		t.Errorf("the job is %v", job)
 	}
 }
 

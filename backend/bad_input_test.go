@@ -231,21 +231,20 @@ func TestUnknownFieldsAreRefused(t *testing.T) {
 	}
 }
 
-func TestVerifyIgnoresUnknownFieldsWithAWarning(t *testing.T) {
+func TestThePathsOfVerifiersIgnoreUnknownFieldsWithAWarning(t *testing.T) {
 	t.Parallel()
 	m, _ := furnished(t)
 	m.secret(marker)
 	secret := m.key("mine", nil)
-	for _, data := range []object{
-		{fieldAPIKey: secret, "later": "x", marker: marker},
-		{"batch_input": []any{object{fieldAPIKey: secret, "later": "x", marker: marker}}},
-		{"batch_input": []any{object{fieldAPIKey: secret}}, "later": "x"},
-	} {
-		a := m.request(logical.UpdateOperation, "verify", data)
-		if a.status != http.StatusOK || !strings.Contains(strings.Join(a.warnings, " "), `"later"`) {
-			t.Errorf("verify answers %s, want a warning that names the field", a)
-		}
+	ignores := func(op logical.Operation, path string, data object) {
+		t.Helper()
+		m.wantWarning(m.answers(http.StatusOK, op, path, data), `"later"`)
 	}
+	ignores(logical.UpdateOperation, "verify", object{fieldAPIKey: secret, "later": "x", marker: marker})
+	ignores(logical.UpdateOperation, "verify", object{"batch_input": []any{object{fieldAPIKey: secret, "later": "x", marker: marker}}})
+	ignores(logical.UpdateOperation, "verify", object{"batch_input": []any{object{fieldAPIKey: secret}}, "later": "x"})
+	ignores(logical.ReadOperation, "sync", object{"later": "x", marker: marker})
+	ignores(logical.UpdateOperation, "lookup", object{"key_ids": m.keyID("acme"), "later": "x", marker: marker})
 	wide := object{fieldAPIKey: secret}
 	for i := range 5000 {
 		wide[fmt.Sprintf("later%d", i)] = "x"
@@ -324,11 +323,9 @@ func TestDurationsThatCannotBe(t *testing.T) {
 	m, _ := furnished(t)
 	bad := []any{
 		-1, -1.0, "-1", "-5m", "-0.5s", 1.5, "1.5", "1.5s", "500ms", "1h0m0.5s", "99999999999999999999", "9223372036854775807", "9223372036854775808",
-		1e300, -1e300, math.MaxInt64, "2540400h", "1e400h", "", " ", "soon", "24", "24hours", "h", "1d2", "0x10", "1_000", "١h", true, false,
+		1e300, -1e300, math.MaxInt64, "2540400h", "1e400h", "", " ", "soon", "24hours", "h", "1d2", "0x10", "1_000", "١h", true, false,
 		[]any{}, []any{"1h"}, object{}, strings.Repeat("9", 1000), strings.Repeat("1h", 1000),
 	}
-	// A text of digits counts seconds, and "d" is a day, as elsewhere in Vault.
-	bad = slices.DeleteFunc(bad, func(v any) bool { return v == "24" })
 	for path, names := range map[string][]string{"roles/r": {"max_overlap_period", "drain_quiet_period", "ttl", "refresh_interval"}, "rotate/acme": {"overlap_period", "activation_delay"}} {
 		for _, name := range names {
 			for _, v := range bad {
@@ -345,6 +342,7 @@ func TestDurationsThatCannotBe(t *testing.T) {
 func TestDurationsInEveryForm(t *testing.T) {
 	t.Parallel()
 	m, _ := furnished(t)
+	// A text of digits counts seconds, and "d" is a day, as elsewhere in Vault.
 	for v, want := range map[any]int{
 		"24h": 86400, "90s": 90, "3600": 3600, "1h30m": 5400, "1d": 86400, 7200: 7200, 3600.0: 3600, 0: 0, "0": 0, "0s": 0,
 		json.Number("60"): 60, int64(61): 61, " 62s ": 62,
@@ -362,10 +360,7 @@ func TestDurationsInEveryForm(t *testing.T) {
 func TestNumbersAndFlagsThatCannotBe(t *testing.T) {
 	t.Parallel()
 	m, _ := furnished(t)
-	for _, v := range []any{"x", "", "1.5", 1.5, 1e300, "1e2", "0x10", true, "99999999999", nil, []any{3}, object{}} {
-		if v == nil {
-			continue
-		}
+	for _, v := range []any{"x", "", "1.5", 1.5, 1e300, "1e2", "0x10", true, "99999999999", []any{3}, object{}} {
 		m.refused(badStatus, logical.UpdateOperation, "roles/r", object{"max_versions": v}, "max_versions")
 	}
 	for _, v := range []any{"x", "", "yes", 2, 1.5, "2", []any{true}, object{}} {
@@ -376,6 +371,12 @@ func TestNumbersAndFlagsThatCannotBe(t *testing.T) {
 	for _, v := range []any{"true", "false", true, false, "1", "0"} {
 		if a := m.request(logical.UpdateOperation, "roles/manual", object{"retrievable": v}); a.status != http.StatusNoContent {
 			t.Errorf("retrievable=%v: %s", v, a)
+		}
+	}
+	for name, values := range map[string][]any{"leak_rate": {0, 6001, -1}, "usage_retention": {"59m", "8761h", 0}, "report_leak": {"maybe"}} {
+		for _, v := range values {
+			m.refused(badStatus, logical.UpdateOperation, "config", object{name: v}, name)
+			m.refused(badStatus, logical.PatchOperation, "config", object{name: v}, name)
 		}
 	}
 }
@@ -454,19 +455,6 @@ func TestRolesThatCannotBe(t *testing.T) {
 	m.refused(notFoundStatus, logical.PatchOperation, "roles/absent", object{"prefix": "a"}, "absent")
 }
 
-func TestConfigsThatCannotBe(t *testing.T) {
-	t.Parallel()
-	m, _ := furnished(t)
-	for _, data := range []object{
-		{"leak_rate": 0}, {"leak_rate": 6001}, {"leak_rate": -1}, {"usage_retention": "59m"}, {"usage_retention": "8761h"}, {"usage_retention": 0}, {"report_leak": "maybe"},
-	} {
-		for name := range data {
-			m.refused(badStatus, logical.UpdateOperation, "config", data, name)
-			m.refused(badStatus, logical.PatchOperation, "config", data, name)
-		}
-	}
-}
-
 func TestKeysThatCannotBe(t *testing.T) {
 	t.Parallel()
 	m, _ := furnished(t)
@@ -486,7 +474,7 @@ func TestKeysThatCannotBe(t *testing.T) {
 		{object{"role": "r", "import_key": "a-key-with-a-line\nbreak-in-it"}, "import_key"}, {object{"role": "r", "import_key": "a key with spaces in it"}, "import_key"},
 		{object{"role": "r", "import_key": strings.Repeat("k", 513)}, "import_key"}, {object{"role": "r", "import_key": long}, "import_key"}, {object{"role": "r", "import_key": ""}, "import_key"},
 		{object{"role": "r", "import_key": "clé-importée-0123456789"}, "import_key"},
-		{object{"role": "r", "import_key": "legacy-token-0123456789"}, "import_key"},
+		{object{"role": "r", "import_key": "legacy-token-0123456789"}, "import_key"}, {object{"role": "r", "import_key": m.key("mine", nil)}, "import_key"},
 		{object{"role": "r", "import_sha256": token.Sum("legacy-token-0123456789").Hex()}, "import_sha256"},
 		{object{"role": "r", "import_sha256": "abc"}, "import_sha256"}, {object{"role": "r", "import_sha256": digest + "00"}, "import_sha256"}, {object{"role": "r", "import_sha256": ""}, "import_sha256"},
 		{object{"role": "r", "import_sha256": strings.Repeat("z", 64)}, "import_sha256"},
@@ -519,13 +507,6 @@ func TestWritesOfKeysThatExist(t *testing.T) {
 			t.Errorf("writing what is so already changed %s", diff)
 		}
 	}
-}
-
-func TestOwnTokensCannotBeImported(t *testing.T) {
-	t.Parallel()
-	m, _ := furnished(t)
-	mine := m.key("mine", nil)
-	m.refused(badStatus, logical.UpdateOperation, "keys/new", object{"role": "r", "import_key": mine}, "import_key")
 }
 
 func TestBatches(t *testing.T) {
@@ -587,11 +568,9 @@ func TestBatches(t *testing.T) {
 	}})["batch_results"])
 	var got []string
 	for _, v := range verdicts {
-		one := aMap(t, v)
-		switch {
-		case one["error"] != nil:
+		if one := aMap(t, v); one["error"] != nil {
 			got = append(got, "error")
-		default:
+		} else {
 			got = append(got, text(t, one["code"]))
 		}
 	}

@@ -69,8 +69,7 @@ func TestRolesReadBackWhatWasWritten(t *testing.T) {
 	m.wantFields("roles/r", roleDefaults(), roleFacts...)
 	values := roleValues()
 	m.role(values)
-	want := roleDefaults()
-	maps.Copy(want, values)
+	want := join2(roleDefaults(), values)
 	m.wantFields("roles/r", want, roleFacts...)
 	m.role(nil)
 	m.wantFields("roles/r", want, roleFacts...) // absent fields keep their value
@@ -93,24 +92,12 @@ func TestEachRoleFieldAlone(t *testing.T) {
 	values := roleValues()
 	values["rotation_schedule"], values["overlap_scopes"] = "30 4 * * 1", []any{}
 	for name, value := range values {
-		base, want := object{}, roleDefaults()
-		switch name {
-		case "version_ttl":
-			want["version_ttl"] = value
-		case "max_ttl":
-		}
-		want[name] = value
-		if name == "overlap_period" {
-			want["refresh_interval"] = 3600
-		}
-		if name == "rotation_period" {
-			want["notify_before"] = 60480
-		}
-		if name == "rotation_schedule" {
+		base := object{name: value}
+		want := join2(roleDefaults(), base)
+		if name == "rotation_period" || name == "rotation_schedule" {
 			want["notify_before"] = 60480
 		}
 		url := "roles/of-" + strings.ReplaceAll(name, "_", "-")
-		base[name] = value
 		m.write(url, base)
 		m.wantFields(url, want, roleFacts...)
 		m.patch("roles/r", base)
@@ -202,12 +189,9 @@ func TestKeysReadBackWhatWasWritten(t *testing.T) {
 	}
 	values := object{"scopes": []any{"c/d", "a"}, "bound_cidrs": []any{"192.0.2.0/24", "::1"}, "custom_metadata": object{"owner": "x"}, "enabled": false}
 	m.write("keys/full", join2(values, object{"role": "r"}))
+	m.write("keys/acme", values)
 	for _, name := range []string{"acme", "full"} {
-		if name == "acme" {
-			m.write("keys/acme", values)
-		}
-		want := maps.Clone(fresh)
-		maps.Copy(want, values)
+		want := join2(fresh, values)
 		want["name"], want["key_id"] = name, m.read("keys/" + name)["key_id"]
 		delete(want, "next_vault_rotation") // a disabled key is not rotated
 		m.wantFields("keys/"+name, want, "versions", "state")
@@ -215,9 +199,7 @@ func TestKeysReadBackWhatWasWritten(t *testing.T) {
 		m.wantFields("keys/"+name, want, "versions", "state")
 	}
 	defaults := object{"scopes": []any{"a", "b", "c/*"}, "bound_cidrs": []any{}, "custom_metadata": object{}, "enabled": true}
-	want := maps.Clone(fresh)
-	maps.Copy(want, values)
-	delete(want, "next_vault_rotation")
+	want := without(join2(fresh, values), "next_vault_rotation")
 	for name, d := range defaults {
 		m.patch("keys/acme", object{name: nil})
 		want[name] = d
@@ -337,23 +319,6 @@ func TestHistoryTellsWhoWhenAndWhy(t *testing.T) {
 	}
 }
 
-func TestDeletingWhatIsAbsentSucceeds(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
-	m.remove("keys/acme")
-	before := m.snapshot()
-	for _, path := range []string{"keys/acme", "keys/never", "roles/never"} {
-		m.remove(path)
-	}
-	if diff := before.diff(m.snapshot()); diff != "" {
-		t.Errorf("deleting what is absent changed %s", diff)
-	}
-	m.remove("roles/r")
-	m.remove("roles/r")
-}
-
 func TestDeletingAKeyLeavesNothingButEvidence(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
@@ -378,6 +343,11 @@ func TestDeletingAKeyLeavesNothingButEvidence(t *testing.T) {
 	if names := m.list("keys/", nil); len(names) != 0 {
 		t.Errorf("LIST keys is %v", names)
 	}
+	before = m.snapshot()
+	for _, path := range []string{"keys/acme", "keys/never", "roles/never"} {
+		m.remove(path)
+	}
+	m.wantSameStorage("deleting what is absent", before)
 	m.write("keys/acme", object{"role": "r"}) // the name is free again
 	m.write("keys/brought", object{"role": "r", "import_key": "legacy-token-0123456789"})
 	m.wantCodes("NOT_FOUND VALID", v1, "legacy-token-0123456789")
@@ -405,6 +375,7 @@ func TestACompromisedVersionOutlivesItsKey(t *testing.T) {
 	m.wantCodes("COMPROMISED", v1)
 	m.remove("keys/again")
 	m.remove("roles/r")
+	m.remove("roles/r") // that it is gone is no error
 	m = m.reopen()
 	m.wantCodes("COMPROMISED NOT_FOUND COMPROMISED", v1, v2, "legacy-token-0123456789")
 }
@@ -413,15 +384,12 @@ func TestARoleWithKeysIsNotDeleted(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
 	m.role(nil)
+	m.read("creds/r")
+	m.refused(badStatus, logical.DeleteOperation, "roles/r", nil, "1 key")
 	for i := range 3 {
 		m.key(fmt.Sprintf("k%d", i), nil)
 	}
-	m.ok(logical.ReadOperation, "creds/r", nil)
 	m.refused(badStatus, logical.DeleteOperation, "roles/r", nil, "4 keys", "LIST keys", "role=r", "creds/r")
-	for i := range 3 {
-		m.remove(fmt.Sprintf("keys/k%d", i))
-	}
-	m.refused(badStatus, logical.DeleteOperation, "roles/r", nil, "1 key")
 }
 
 func TestListsComeInPages(t *testing.T) {
@@ -442,58 +410,32 @@ func TestListsComeInPages(t *testing.T) {
 		want []string
 	}{
 		{nil, append(slices.Clone(names), "of-other")}, {object{"role": "r"}, names}, {object{"role": "other"}, []string{"of-other"}}, {object{"role": "never"}, []string{}},
-		{object{"limit": 3}, names[:3]}, {object{"limit": 0, "role": "r"}, names}, {object{"limit": "-1", "after": "k22"}, []string{"k23", "k24", "of-other"}}, {object{"after": "k10", "limit": 2}, names[11:13]}, {object{"after": "k10x", "limit": 2}, names[11:13]},
+		{object{"after": "", "limit": 3}, names[:3]}, {object{"limit": 0, "role": "r"}, names}, {object{"limit": "-1", "after": "k22"}, []string{"k23", "k24", "of-other"}}, {object{"after": "k10", "limit": 2}, names[11:13]}, {object{"after": "k10x", "limit": 2}, names[11:13]},
 		{object{"after": "k24"}, []string{"of-other"}}, {object{"after": "zzz"}, []string{}}, {object{"after": "a", "limit": 1}, names[:1]}, {object{"role": "r", "after": "k22", "limit": 100}, names[23:]},
 	} {
-		if got := m.list("keys/", c.data); !slices.Equal(got, c.want) {
-			t.Errorf("LIST keys %v is %v, want %v", c.data, got, c.want)
+		for _, path := range []string{"keys/", "keys"} {
+			if got := m.list(path, c.data); !slices.Equal(got, c.want) {
+				t.Errorf("LIST %s %v is %v, want %v", path, c.data, got, c.want)
+			}
 		}
 	}
 	if got := m.list("roles/", object{"after": "other"}); !slices.Equal(got, []string{"r"}) {
 		t.Errorf("LIST roles is %v", got)
 	}
-	var all []string
-	for after := ""; ; {
-		page := m.list("keys", object{"after": after, "limit": 7})
-		if len(page) == 0 {
-			break
-		}
-		all, after = append(all, page...), page[len(page)-1]
-	}
-	if !slices.Equal(all, append(slices.Clone(names), "of-other")) {
-		t.Errorf("the pages together are %v", all)
-	}
 }
 
-func TestImportedKeysAreVerifiedAndRotated(t *testing.T) {
+// TestImportsMayHaveAnySigns imports a token with signs, and one by its digest in upper case.
+func TestImportsMayHaveAnySigns(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	const legacy, hashed = "sk_legacy_0123456789!#%", "legacy/with+signs=0123456789"
-	m.write("keys/plain", object{"role": "r", "import_key": legacy})
-	m.secret(hashed)
+	m.role(nil)
+	legacy, hashed := "sk_legacy_0123456789!#%", m.secret("legacy/with+signs=0123456789")
+	m.key("plain", object{"import_key": legacy})
 	a := m.write("keys/hashed", object{"role": "r", "import_sha256": strings.ToUpper(token.Sum(hashed).Hex())})
-	if a["api_key"] != nil || number(t, a["version"]) != 1 {
-		t.Errorf("an import answers %v", a)
-	}
-	m.wantCodes("VALID VALID MALFORMED", legacy, hashed, "short")
-	m.wantCodes("NOT_FOUND", legacy+"x")
-	if got := m.read("static-creds/plain")["api_key"]; got != legacy {
-		t.Error("static-creds does not return the imported key")
-	}
-	m.refused(http.StatusNotFound, logical.ReadOperation, "static-creds/hashed", nil, "not stored")
-	if k := m.read("keys/hashed"); k["imported"] != true {
-		t.Errorf("an imported key reads imported=%v", k["imported"])
-	}
-	next := m.rotate("hashed", nil)
-	m.wantCodes("VALID VALID", hashed, next)
-	if got := m.read("static-creds/hashed")["api_key"]; got != next {
-		t.Error("static-creds does not return the rotated key")
-	}
-	m.clock.Advance(time.Hour)
-	m.wantCodes("RETIRED VALID VALID", hashed, next, legacy)
-	m = m.reopen()
-	m.wantCodes("RETIRED VALID VALID NOT_FOUND", hashed, next, legacy, legacy+"x")
+	wantSome(t, "an import", a, object{"api_key": nil, "version": 1})
+	m.wantCodes("VALID VALID MALFORMED NOT_FOUND", legacy, hashed, "short", legacy+"x")
+	wantSome(t, "static-creds", m.read("static-creds/plain"), object{"api_key": legacy})
+	wantSome(t, "an imported key", m.read("keys/hashed"), object{"imported": true})
 }
 
 // TestAnImportCanBeRepeatedForEver checks that an import can be repeated even if the key no

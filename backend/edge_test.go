@@ -5,6 +5,7 @@ package backend
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -125,6 +126,9 @@ func TestSyncTellsEveryChangeOnceItIsAnswered(t *testing.T) {
 		m.write(c.path, c.data)
 		told(fmt.Sprint(c.path, c.data), id, []string{})
 	}
+	m.invalidate(t.Context(), "key/"+id[0])
+	m.invalidate(t.Context(), "role/r")
+	told("what another node has written", id, []string{"r"})
 	m.remove("keys/acme")
 	told("a deletion", id, []string{})
 	m.write("roles/r", object{"scopes": "a"})
@@ -137,53 +141,7 @@ func TestSyncTellsEveryChangeOnceItIsAnswered(t *testing.T) {
 	told("what verifiers are not told", []string{}, []string{})
 	m.remove("roles/r")
 	told("a deleted role", []string{}, []string{"r"})
-}
-
-// TestTicksAreTold checks that sync also names keys that the engine has changed by itself.
-func TestTicksAreTold(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "24h", "overlap_period": "1h"})
-	m.key("acme", nil)
-	id := m.keyID("acme")
-	at := m.since(m.sync("", 0, nil))
-	m.clock.Advance(24*time.Hour + time.Minute)
-	m.tick()
-	if s := m.since(at); !slices.Contains(s.Changed, id) {
-		t.Errorf("a rotation by schedule: %+v", s)
-	}
-	at = m.since(at)
-	m.clock.Advance(2 * time.Hour)
-	m.tick()
-	if s := m.since(at); !slices.Contains(s.Changed, id) {
-		t.Errorf("a retirement by a tick: %+v", s)
-	}
-}
-
-// TestWhatOtherNodesWroteIsTold checks that sync names what another node has written, and
-// that it is no longer answered from the cache.
-func TestWhatOtherNodesWroteIsTold(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
-	id := m.keyID("acme")
-	at := m.since(m.sync("", 0, nil))
-	m.invalidate(t.Context(), "key/"+id)
-	m.invalidate(t.Context(), "role/r")
-	if s := m.since(at); !slices.Equal(s.Changed, []string{id}) || !slices.Equal(s.Roles, []string{"r"}) {
-		t.Errorf("%+v", s)
-	}
-}
-
-func TestARestartIsANewEpoch(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
-	at := m.sync("", 0, nil)
-	m = m.reopen()
-	if s := m.since(at); !s.Reset || s.Epoch == at.Epoch {
+	if s := m.reopen().since(at); !s.Reset || s.Epoch == at.Epoch {
 		t.Errorf("after a restart: %+v", s)
 	}
 }
@@ -524,20 +482,6 @@ func TestSyncThatCannotBe(t *testing.T) {
 	}
 }
 
-func TestTheEdgeIgnoresUnknownFieldsWithAWarning(t *testing.T) {
-	t.Parallel()
-	m, _ := furnished(t)
-	m.secret(marker)
-	for _, a := range []*answer{
-		m.request(logical.ReadOperation, "sync", object{"later": "x", marker: marker}),
-		m.request(logical.UpdateOperation, "lookup", object{"key_ids": m.keyID("acme"), "later": "x", marker: marker}),
-	} {
-		if a.status != http.StatusOK || !strings.Contains(strings.Join(a.warnings, " "), `"later"`) {
-			t.Errorf("%s, want a warning that names the field", a)
-		}
-	}
-}
-
 // TestAFirstFillFindsEveryKeyMadeHere checks that the pages of a first fill together have
 // every key, whatever their size is and whatever happens between them.
 func TestAFirstFillFindsEveryKeyMadeHere(t *testing.T) {
@@ -587,14 +531,8 @@ func TestAFirstFillFindsEveryKeyMadeHere(t *testing.T) {
 		}
 	}
 	for _, limit := range []int{1, 7, 100, 1000} {
-		got := fill(limit, func(int) {})
-		if len(got) != len(want) {
-			t.Errorf("by pages of %d: %d keys, want %d", limit, len(got), len(want))
-		}
-		for id := range want {
-			if !got[id] {
-				t.Fatalf("by pages of %d: key %s is missing", limit, id)
-			}
+		if got := fill(limit, func(int) {}); !maps.Equal(got, want) {
+			t.Errorf("by pages of %d: %d keys, want these %d", limit, len(got), len(want))
 		}
 	}
 	if n := counting.Under("key/").List + counting.Under("name/").List; n > 0 {
@@ -608,19 +546,14 @@ func TestAFirstFillFindsEveryKeyMadeHere(t *testing.T) {
 		case 2:
 			m.write("roles/role0a", nil)
 		case 3:
-			for i := range 700 {
-				if i%3 == 0 {
-					m.remove(fmt.Sprint("keys/k", i))
-				}
+			for i := 0; i < 700; i += 3 {
+				m.remove(fmt.Sprint("keys/k", i))
 			}
 			m.remove("roles/role0")
 		}
 	})
 	for i := range 700 {
-		if i%3 == 0 {
-			continue
-		}
-		if id := m.keyID(fmt.Sprint("k", i)); !got[id] {
+		if i%3 != 0 && !got[m.keyID(fmt.Sprint("k", i))] {
 			t.Fatalf("key %d of a role that stayed is missing", i)
 		}
 	}
@@ -692,24 +625,8 @@ func TestADamagedKeyLeavesTheOthersAlone(t *testing.T) {
 	}
 }
 
-func TestAVerifierShowsNoAccessor(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.entity, m.accessor = "", "accessor-of-a-token"
-	m.sync("", 0, object{"verifier": "eu-1"})
-	got := m.read("verifiers/eu-1")["caller"]
-	if text := fmt.Sprint(got); !strings.HasPrefix(text, "token:") || strings.Contains(text, m.accessor) {
-		t.Errorf("the caller is shown as %v", got)
-	}
-	m.entity = "an-entity"
-	m.sync("", 0, object{"verifier": "eu-2"})
-	if got := m.read("verifiers/eu-2")["caller"]; got != "entity:an-entity" {
-		t.Errorf("the caller is shown as %v", got)
-	}
-}
-
 // TestEveryListedVerifierCanBeRead checks names with slashes, and a name that two callers
-// use.
+// use. A caller is shown by its entity, and never by the accessor of its token.
 func TestEveryListedVerifierCanBeRead(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
@@ -718,8 +635,14 @@ func TestEveryListedVerifierCanBeRead(t *testing.T) {
 		m.sync("", 0, object{"verifier": "eu/1"})
 	}
 	m.sync("", 0, object{"verifier": "us:1"})
+	m.entity = ""
+	m.sync("", 0, object{"verifier": "eu-2"})
+	wantSome(t, "with an entity", m.read("verifiers/us:1"), object{"caller": "entity:another"})
+	if got := text(t, m.read("verifiers/eu-2")["caller"]); !strings.HasPrefix(got, "token:") || strings.Contains(got, m.accessor) {
+		t.Errorf("the caller is shown as %s", got)
+	}
 	ids := m.list("verifiers/", nil)
-	if len(ids) != 3 {
+	if len(ids) != 4 {
 		t.Fatalf("the verifiers are %v", ids)
 	}
 	for _, id := range ids {

@@ -3,67 +3,54 @@
 package backend
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/vault/sdk/logical"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
-// toldOperation is an operation whose events must all be reported, each exactly once by its
-// id.
+// toldOperation is an operation whose event the tests of crashes at the routes do not count.
 type toldOperation struct {
-	op   logical.Operation
-	path string
-	data object
-	// of makes the data of the request from the token of version 1 and its claim code.
-	of func(m *mount, v1, code string) object
-	// event is one that is not part of a change of the key. It must be reported once if the
-	// operation took effect before the interruption, or was repeated.
-	event keyring.EventType
-	// happened reports whether the operation took effect. It may repeat the operation.
-	happened func(m *mount, data object) bool
+	// prepare returns the operation, for the token of version 1 and its claim code.
+	prepare func(m *mount, v1, code string) func()
+	event   keyring.EventType
+	// happened reports whether the operation took effect. It may repeat the operation. The
+	// event must then be reported once, and otherwise not at all.
+	happened func(m *mount, code string) bool
 }
 
 var toldOperations = map[string]toldOperation{
-	"rotate":            {op: logical.UpdateOperation, path: "rotate/acme"},
-	"cut over":          {op: logical.UpdateOperation, path: "rotate/acme", data: object{"overlap_period": 0}},
-	"revoke and rotate": {op: logical.UpdateOperation, path: "revoke/acme", data: object{"version": 1, "compromised": true, "rotate": true}},
-	"disable":           {op: logical.UpdateOperation, path: "keys/acme", data: object{"enabled": false}},
-	"delete":            {op: logical.DeleteOperation, path: "keys/acme"},
+	"delete": {
+		prepare: func(m *mount, _, _ string) func() {
+			return func() { m.request(logical.DeleteOperation, "keys/acme", nil) }
+		},
+		event: keyring.EventKeyDeleted,
+		happened: func(m *mount, _ string) bool {
+			return m.request(logical.ReadOperation, "keys/acme", nil).status == notFoundStatus
+		},
+	},
 	"use for the first time": {
-		op: logical.UpdateOperation, path: "verify",
-		of:    func(_ *mount, v1, _ string) object { return object{fieldAPIKey: v1, fieldSource: "eu"} },
+		prepare: func(m *mount, v1, _ string) func() {
+			return func() { m.request(logical.UpdateOperation, "verify", object{fieldAPIKey: v1, fieldSource: "eu"}) }
+		},
 		event: keyring.EventVersionFirstUsed,
-		happened: func(m *mount, _ object) bool {
+		happened: func(m *mount, _ string) bool {
 			return number(m.t, versions(m.t, m.read("keys/acme"))[0]["use_count"]) > 0
 		},
 	},
-	"redeem a claim": {
-		op: logical.UpdateOperation, path: "claim",
-		of:    func(_ *mount, _, code string) object { return object{"code": code} },
-		event: keyring.EventClaimRedeemed,
-		happened: func(m *mount, data object) bool {
-			m.request(logical.UpdateOperation, "claim", data) // redeemed now, if not before
-			return true
-		},
-	},
 	"redeem a claim again": {
-		op: logical.UpdateOperation, path: "claim",
-		of: func(m *mount, _, code string) object {
+		prepare: func(m *mount, _, code string) func() {
 			m.write("claim", object{"code": code})
-			return object{"code": code}
+			return func() { m.claimed(code) }
 		},
-		event: keyring.EventClaimReused,
-		happened: func(m *mount, data object) bool {
-			return m.request(logical.UpdateOperation, "claim", data).status == badStatus
-		},
+		event:    keyring.EventClaimReused,
+		happened: func(m *mount, code string) bool { return m.claimed(code).status == badStatus },
 	},
 }
 
@@ -89,85 +76,45 @@ func TestEveryEventIsOwedOnceThroughACrash(t *testing.T) {
 
 func crashWhileTelling(t *testing.T, fault storetest.Fault, tc toldOperation) {
 	t.Helper()
-	memory := storetest.NewMemory()
-	faulty := storetest.NewFaulty(memory)
-	m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
+	m, faulty := faultyMount(t)
 	// Nobody listens at this address, so the events stay in the outbox.
 	m.write("webhooks/ops", object{"url": "http://127.0.0.1:1/", "allow_private": true})
+	b := newInbox(t)
+	m.claimHook(b, nil)
 	m.role(object{"overlap_period": "10m"})
-	data := tc.data
-	if tc.of != nil {
-		b := newInbox(t)
-		m.claimHook(b, nil)
-		v1 := m.key("acme", nil)
-		m.tell()
-		m.delivered()
-		data = tc.of(m, v1, b.code(t, 1))
-	} else {
-		m.key("acme", nil)
-	}
+	v1 := m.key("acme", nil)
 	m.tell()
-	id := m.keyID("acme")
+	m.delivered()
+	id, code := m.keyID("acme"), b.code(t, 1)
+	do := tc.prepare(m, v1, code)
+	m.tell()
 	faulty.Inject(fault)
-	_ = m.request(tc.op, tc.path, data)
+	do()
 	_ = m.engineNow().tellOnce(t.Context())
 	_ = m.engineNow().flush(t.Context())
 	_ = m.engineNow().endClaims(t.Context())
 	faulty.Heal()
 
 	m = m.crash()
-	memory = m.memory
 	for range 4 {
 		m.pass(time.Minute)
 		m.flush()
 		m.tell()
 	}
-	if tc.happened != nil {
-		want := 0
-		if tc.happened(m, data) {
-			want = 1
-		}
-		m.tell()
-		history := m.stored(id).History
-		told := len(slices.DeleteFunc(slices.Clone(history), func(e keyring.Event) bool { return e.Type != tc.event }))
-		if told != want {
-			t.Errorf("%v: %s is told %d times, want %d", fault, tc.event, told, want)
-		}
-	}
-	last := uint64(0)
-	k, err := m.engineNow().store.Key(t.Context(), id)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var want []string
-	if k != nil {
-		last = k.EventSeq
-		if len(k.Unqueued) > 0 {
-			t.Errorf("%v: %d events are still owed", fault, len(k.Unqueued))
-		}
-	}
-	positions := memory.Paths("outbox/ops/")
-	if k == nil {
-		// The key is gone, and its last event must be its deletion.
-		last = uint64(len(positions))
-		if !slices.ContainsFunc(positions, func(p string) bool { return hasEvent(t, m, p, keyring.EventKeyDeleted) }) {
-			t.Errorf("%v: nobody is told of the deletion", fault)
-		}
-	}
-	for seq := range last {
-		want = append(want, fmt.Sprintf("outbox/ops/%s.%020d", id, seq+1))
-	}
+	happened := tc.happened(m, code)
+	m.tell()
+	stored, positions, told := m.snapshot(), m.memory.Paths("outbox/ops/"), 0
 	slices.Sort(positions)
-	if !slices.Equal(positions, want) {
-		t.Errorf("%v: the outbox has\n%v\nwant\n%v", fault, positions, want)
+	for i, path := range positions {
+		if path != fmt.Sprintf("outbox/ops/%s.%020d", id, i+1) {
+			t.Errorf("%v: event %d is %s", fault, i+1, path)
+		}
+		told += min(1, strings.Count(stored[path], toJSON(tc.event)))
 	}
-}
-
-func hasEvent(t *testing.T, m *mount, path string, event keyring.EventType) bool {
-	t.Helper()
-	entry, err := m.storage.Get(t.Context(), path)
-	if err != nil || entry == nil {
-		t.Fatalf("read %s: %v", path, err)
+	if told > 1 || (told == 1) != happened {
+		t.Errorf("%v: %s is told %d times, and has happened: %t", fault, tc.event, told, happened)
 	}
-	return bytes.Contains(entry.Value, []byte(event))
+	if k := m.stored(id); k != nil && (len(k.Unqueued) > 0 || k.EventSeq != uint64(len(positions))) {
+		t.Errorf("%v: of %d events %d are in the outbox, and %d still owed", fault, k.EventSeq, len(positions), len(k.Unqueued))
+	}
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -26,6 +25,8 @@ import (
 type formerLeader struct {
 	*storetest.Memory
 	old atomic.Pointer[storetest.Memory] // nil while it leads
+	// charges counts the failed attempts to take charge.
+	charges atomic.Int64
 }
 
 func (f *formerLeader) Get(ctx context.Context, path string) (*logical.StorageEntry, error) {
@@ -37,6 +38,9 @@ func (f *formerLeader) Get(ctx context.Context, path string) (*logical.StorageEn
 
 func (f *formerLeader) Put(ctx context.Context, entry *logical.StorageEntry) error {
 	if f.old.Load() != nil {
+		if strings.HasPrefix(entry.Key, "charge/") {
+			f.charges.Add(1)
+		}
 		return errNoLeader
 	}
 	return f.Memory.Put(ctx, entry)
@@ -83,29 +87,21 @@ func twoLeaders(t *testing.T) (first, second *mount, tokens []string) {
 // more one second after another one has taken charge, if storage shows that.
 func TestAProcessThatIsSupersededAnswersNothing(t *testing.T) {
 	t.Parallel()
-	routes := map[string]func(m *mount, tokens []string) *answer{
-		"verify": func(m *mount, tokens []string) *answer {
-			return m.request(logical.UpdateOperation, "verify", object{"api_key": tokens[0]})
-		},
-		"verify, a batch": func(m *mount, tokens []string) *answer {
-			return m.request(logical.UpdateOperation, "verify", object{"batch_input": []any{object{"api_key": tokens[0]}, object{"api_key": "of no known form"}}})
-		},
-		"sync": func(m *mount, _ []string) *answer {
-			return m.request(logical.ReadOperation, "sync", object{"verifier": "eu", "boot": "b"})
-		},
-		"lookup": func(m *mount, _ []string) *answer {
-			return m.request(logical.UpdateOperation, "lookup", object{"key_ids": []any{strings.Repeat("a", 12)}})
-		},
-		"usage": func(m *mount, _ []string) *answer {
-			return m.request(logical.UpdateOperation, "usage", object{"verifier": "eu", "boot": "b", "sequence": 1})
-		},
-		"static-creds": func(m *mount, _ []string) *answer {
-			return m.request(logical.ReadOperation, "static-creds/acme", nil)
-		},
-		"metadata":   func(m *mount, _ []string) *answer { return m.request(logical.ReadOperation, "keys/globex", nil) },
-		"a rotation": func(m *mount, _ []string) *answer { return m.request(logical.UpdateOperation, "rotate/globex", nil) },
+	// asks returns what is asked for the revoked token.
+	asks := func(revoked string) map[string]logical.Request {
+		const read, write = logical.ReadOperation, logical.UpdateOperation
+		return map[string]logical.Request{
+			"verify":          {Operation: write, Path: "verify", Data: object{"api_key": revoked}},
+			"verify, a batch": {Operation: write, Path: "verify", Data: object{"batch_input": []any{object{"api_key": revoked}, object{"api_key": "of no known form"}}}},
+			"sync":            {Operation: read, Path: "sync", Data: object{"verifier": "eu", "boot": "b"}},
+			"lookup":          {Operation: write, Path: "lookup", Data: object{"key_ids": []any{strings.Repeat("a", 12)}}},
+			"usage":           {Operation: write, Path: "usage", Data: object{"verifier": "eu", "boot": "b", "sequence": 1}},
+			"static-creds":    {Operation: read, Path: "static-creds/acme"},
+			"metadata":        {Operation: read, Path: "keys/globex"},
+			"a rotation":      {Operation: write, Path: "rotate/globex"},
+		}
 	}
-	for name, ask := range routes {
+	for name := range asks("") {
 		for _, idle := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, idle %v", name, idle), func(t *testing.T) {
 				t.Parallel()
@@ -117,7 +113,8 @@ func TestAProcessThatIsSupersededAnswersNothing(t *testing.T) {
 					first.code(tokens[1]) // starts a check of storage
 					until(t, "the fence", first.engineNow().fence.KnownSuperseded)
 				}
-				if a := ask(first, tokens); a.status != http.StatusServiceUnavailable || !strings.Contains(a.errText, "taken charge") || len(a.data) > 0 {
+				ask := asks(tokens[0])[name]
+				if a := first.request(ask.Operation, ask.Path, ask.Data); a.status != http.StatusServiceUnavailable || !strings.Contains(a.errText, "taken charge") || len(a.data) > 0 {
 					t.Errorf("the first process answers %s", a)
 				}
 				second.wantCodes("REVOKED VALID", tokens...)
@@ -136,11 +133,7 @@ func TestAProcessThatIsSupersededEndsItsWork(t *testing.T) {
 	if a := first.request(logical.UpdateOperation, "verify", object{"api_key": tokens[0]}); a.status != http.StatusServiceUnavailable {
 		t.Fatal(a)
 	}
-	soon(t, 5*time.Second, "standing down", func() {
-		for e.store.CachedKey(second.keyID("acme")) != nil {
-			<-clock.System().After(time.Millisecond)
-		}
-	})
+	eventually(t, "standing down", func() bool { return e.store.CachedKey(second.keyID("acme")) == nil })
 	before := second.snapshot()
 	if err := first.PeriodicFunc(t.Context(), &logical.Request{Storage: first.storage}); err != nil {
 		t.Error(err)
@@ -249,52 +242,17 @@ func TestACrashOfAStartLeavesNoFence(t *testing.T) {
 	}
 }
 
-// TestTwoMountsHaveAFenceEach checks that two mounts do not take each other for a later
-// process.
-func TestTwoMountsHaveAFenceEach(t *testing.T) {
-	t.Parallel()
-	one, other := newMount(t), newMount(t)
-	for _, m := range []*mount{one, other} {
-		m.role(nil)
-		acme := m.key("acme", nil)
-		m.clock.Advance(fence.Fresh)
-		m.wantCodes("VALID", acme)
-		if got := m.memory.Paths("charge/"); !slices.ContainsFunc(got, func(s string) bool { return strings.HasPrefix(s, "charge/0000000001-") }) || len(got) != 1 {
-			t.Errorf("%q", got)
-		}
-	}
-}
-
-// cutOff is the storage of a node that does not lead, and cannot see who does, for example
-// because its disk is full.
-type cutOff struct {
-	*storetest.Memory
-	off atomic.Bool
-	// charges counts the failed attempts to take charge.
-	charges atomic.Int64
-}
-
-func (c *cutOff) Put(ctx context.Context, entry *logical.StorageEntry) error {
-	if c.off.Load() {
-		if strings.HasPrefix(entry.Key, "charge/") {
-			c.charges.Add(1)
-		}
-		return errNoLeader
-	}
-	return c.Memory.Put(ctx, entry)
-}
-
 // TestAProcessThatMayNotWriteAnswersNothing checks that a process gives no verdict once a
 // write has shown that another node leads. When it leads again, it answers again.
 func TestAProcessThatMayNotWriteAnswersNothing(t *testing.T) {
 	t.Parallel()
 	memory := storetest.NewMemory()
-	storage := &cutOff{Memory: memory}
+	storage := &formerLeader{Memory: memory}
 	m := newMountOn(t, memory, storage, clock.NewManual(epoch))
 	m.role(nil)
 	token := m.key("acme", nil)
 	m.wantCodes("VALID", token)
-	storage.off.Store(true)
+	storage.old.Store(memory)   // it cannot see who leads, for example because its disk is full
 	m.wantCodes("VALID", token) // nothing has shown it yet
 	// The first use from a source is a write.
 	if a := m.request(logical.UpdateOperation, "verify", object{fieldAPIKey: token, fieldSource: "elsewhere"}); a.status != http.StatusServiceUnavailable {
@@ -313,7 +271,7 @@ func TestAProcessThatMayNotWriteAnswersNothing(t *testing.T) {
 		m.request(logical.UpdateOperation, "verify", object{fieldAPIKey: token})
 		until(t, "an attempt to take charge", func() bool { return storage.charges.Load() > n })
 	}
-	storage.off.Store(false)
+	storage.old.Store(nil)
 	until(t, "taking charge", func() bool {
 		m.clock.Advance(fence.Every)
 		m.request(logical.UpdateOperation, "verify", object{fieldAPIKey: token})

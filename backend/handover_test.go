@@ -55,18 +55,6 @@ func TestAHandOverGivesTheCurrentVersionOnce(t *testing.T) {
 	}
 }
 
-// TestAClientMayRedeemTheWholeLink checks that a client can present the whole link from a
-// mail in place of the code.
-func TestAClientMayRedeemTheWholeLink(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	first := m.key("acme", nil)
-	if a := m.claimed("https://keys.example.com/#" + m.handOver("acme", nil)); a.status != http.StatusOK || a.data[fieldAPIKey] != first {
-		t.Errorf("the link gives %s", a)
-	}
-}
-
 func TestOnlyTheLastHandOverWorksAndForItsTime(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
@@ -114,10 +102,10 @@ func TestWhatCannotBeHandedOverSaysWhatToDo(t *testing.T) {
 			t.Errorf("handover/%s %v: %s, want %d with %q", c.name, c.data, a, c.status, c.says)
 		}
 	}
-	m.rotate("hashed", nil)
-	if a := m.claimed(m.handOver("hashed", nil)); a.status != http.StatusOK {
-		t.Errorf("after the rotation: %s", a)
-	}
+	next := m.rotate("hashed", nil)
+	// A client may present the whole link from a mail in place of the code.
+	link := "https://keys.example.com/#" + m.handOver("hashed", nil)
+	wantSome(t, "the link", m.write(claimPattern, object{"code": link}), object{fieldAPIKey: next})
 }
 
 // TestHandOverCodesAreDeletedWithoutAWebhook checks that old codes are deleted in a mount that never

@@ -43,6 +43,9 @@ func TestANoteSaysWhoHasToldTheClient(t *testing.T) {
 	m.role(nil)
 	m.key("acme", nil)
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
+	m.key("other", nil)
+	// A note that names a wrong key changes nothing about the others.
+	m.refused(badStatus, logical.UpdateOperation, "incidents/i", object{"action": "note", "keys": "acme,other"}, "index 1: this key is not affected")
 	stands := func(when, evidence, holder string, collected bool) {
 		t.Helper()
 		if got := evidenceOfItem(t, m.read("incidents/i"), "told"); !strings.Contains(got, evidence) {
@@ -51,7 +54,7 @@ func TestANoteSaysWhoHasToldTheClient(t *testing.T) {
 		if k := aMap(t, list(t, m.ok(logical.ReadOperation, "incidents/i", object{"affected": 1})["affected"])[0]); k["holder"] != holder {
 			t.Errorf("%s the affected key is %v, want the holder %s", when, k, holder)
 		}
-		if k := aMap(t, list(t, m.read("inventory")["keys"])[0]); k["collected"] != collected {
+		if k := m.inventoryOf(nil)["acme"]; k["collected"] != collected {
 			t.Errorf("%s the inventory has %v, want collected %t", when, k, collected)
 		}
 	}
@@ -71,15 +74,4 @@ func TestANoteSaysWhoHasToldTheClient(t *testing.T) {
 	stands("after the client has fetched it", "the holder has its new key", "fetched", true)
 	m.client("acme")
 	stands("after the client has used it", "the holder has its new key", "adopted", true)
-}
-
-// TestARefusedNoteTellsNobody checks that a note which names a wrong key changes nothing about the others.
-func TestARefusedNoteTellsNobody(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
-	m.key("other", nil)
-	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
-	m.refused(badStatus, logical.UpdateOperation, "incidents/i", object{"action": "note", "keys": "acme,other"}, "index 1: this key is not affected")
 }

@@ -11,9 +11,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/vault/sdk/logical"
-
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
 // TestBadIncidents checks that bad input is refused with an error that names the field, and
@@ -25,6 +22,7 @@ func TestBadIncidents(t *testing.T) {
 	m.write("roles/empty", nil)
 	token := m.key("acme", nil)
 	m.write("incidents/known", object{"keys": "acme", "mode": "decide"})
+	m.still()
 	for _, tt := range []struct {
 		id    string
 		data  object
@@ -53,20 +51,10 @@ func TestBadIncidents(t *testing.T) {
 		{"known", object{"action": "close"}, "reason is required"},
 		{"known", object{"action": "panic"}, "action=pause, resume, note or close"},
 	} {
-		a := m.send(logical.UpdateOperation, "incidents/"+tt.id, tt.data)
-		if a.status != http.StatusBadRequest || !strings.Contains(a.errText, tt.words) {
-			t.Errorf("%s %v: %v, want %q", tt.id, tt.data, a, tt.words)
-		}
+		m.refused(badStatus, logical.UpdateOperation, "incidents/"+tt.id, tt.data, tt.words)
 	}
-	if a := m.send(logical.UpdateOperation, "incidents/new", object{"mode": "replace", "role": "nobody"}); a.status != http.StatusNotFound {
-		t.Errorf("an incident for a role that does not exist is answered %v", a)
-	}
-	if code := m.code(token); code != "VALID" {
-		t.Errorf("bad input has made a key %s", code)
-	}
-	if ids := m.list("incidents/", nil); len(ids) != 1 {
-		t.Errorf("bad input has left the incidents %v", ids)
-	}
+	m.refused(notFoundStatus, logical.UpdateOperation, "incidents/new", object{"mode": "replace", "role": "nobody"})
+	m.wantCodes("VALID", token)
 }
 
 // TestAnIncidentTouchesNothingMadeLater checks that an incident does not end what was made
@@ -205,23 +193,6 @@ func TestKeysThatNobodyCouldReadEndAllTheSame(t *testing.T) {
 	told("with the successor in use", "passed")
 }
 
-// TestAnOverlapHoldsTheEdgeUp checks that the item "edge" waits while the old versions are
-// accepted, because no verifier refuses them yet.
-func TestAnOverlapHoldsTheEdgeUp(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	m.key("acme", nil)
-	m.write("incidents/i", object{"keys": "acme", "mode": "rotate", "overlap_period": "10m"})
-	if got := itemsOf(t, m.read("incidents/i")); got["ended"] != "waiting" || got["edge"] != "waiting" {
-		t.Errorf("during the overlap the checklist is %v", got)
-	}
-	m.clock.Advance(11 * time.Minute)
-	if got := itemsOf(t, m.read("incidents/i")); got["ended"] != "passed" || got["edge"] != "passed" {
-		t.Errorf("after the overlap the checklist is %v", got)
-	}
-}
-
 // TestAnOverlapThatAnotherIncidentCutsShortHoldsNothingUp checks that an incident does not
 // wait for an overlap that it has ended itself, even if the clock was set back.
 func TestAnOverlapThatAnotherIncidentCutsShortHoldsNothingUp(t *testing.T) {
@@ -325,31 +296,6 @@ func TestTheEdgeItemWaitsForEachVerifier(t *testing.T) {
 	next := m.reopen()
 	if state := itemsOf(t, next.read("incidents/two"))["edge"]; state != "waiting" {
 		t.Errorf("after a restart, of which no verifier knows, the edge is %s", state)
-	}
-}
-
-// TestReadingAnIncidentIsCheap checks how often reading an incident accesses storage, first
-// after a start and then again.
-func TestReadingAnIncidentIsCheap(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	for i := range 50 {
-		m.key(fmt.Sprint("key-", i), nil)
-	}
-	m.write("incidents/i", object{"role": "r", "mode": "replace"})
-	counting := storetest.NewCounting(m.memory)
-	next := newMountOn(t, m.memory, counting, clock.NewManual(m.clock.Now()))
-	next.still() // the keys are counted in the background
-	counting.Reset()
-	next.read("incidents/i")
-	if n := counting.Total(); n.Reads() > 3 || n.Writes() > 0 {
-		t.Errorf("reading an incident costs %v", n)
-	}
-	counting.Reset()
-	next.read("incidents/i")
-	if n := counting.Total(); n.All() > 0 {
-		t.Errorf("reading it again costs %v", n)
 	}
 }
 

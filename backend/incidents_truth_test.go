@@ -226,13 +226,15 @@ func TestWhoReplacesAKeyTwiceIsWarned(t *testing.T) {
 }
 
 // TestAnIncidentNoticesAnEarlyEnd checks that an incident with an overlap says that the old version
-// has ended as soon as it has, whoever has ended it, or deleted the key.
+// has ended as soon as it has, whoever has ended it, or deleted the key. Until then the item "edge"
+// waits, too, because no verifier refuses the version yet.
 func TestAnIncidentNoticesAnEarlyEnd(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(m *mount){
 		"revoked":                   func(m *mount) { m.write("revoke/acme", object{"version": 1}) },
 		"ended by another incident": func(m *mount) { m.write("incidents/two", object{"keys": "acme", "mode": "end"}) },
 		"deleted":                   func(m *mount) { m.remove("keys/acme") },
+		"ended by time":             func(m *mount) { m.clock.Advance(time.Hour) },
 	} {
 		m := newMount(t)
 		m.role(object{"overlap_period": "1h"})
