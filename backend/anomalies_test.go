@@ -5,13 +5,13 @@ package backend
 import (
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"net/http"
-	"strings"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
@@ -20,8 +20,8 @@ func (m *mount) findings(name string) []string {
 	m.t.Helper()
 	m.tell()
 	var found []string
-	for _, e := range list(m.t, m.read("history/" + name)["transitions"]) {
-		if event := aMap(m.t, e); event["type"] == "anomaly.detected" {
+	for _, event := range m.transitions(name) {
+		if event["type"] == "anomaly.detected" {
 			found = append([]string{text(m.t, event["detail"])}, found...)
 		}
 	}
@@ -36,11 +36,7 @@ func (m *mount) wantFindings(name string, want ...[]string) {
 		m.t.Fatalf("at %s %d findings about %s, want %d: %q", m.clock.Now().Format(time.DateTime), len(found), name, len(want), found)
 	}
 	for i, words := range want {
-		for _, word := range words {
-			if !strings.Contains(found[i], word) {
-				m.t.Errorf("%s: %q does not say %q", name, found[i], word)
-			}
-		}
+		wantSaid(m.t, name, found[i], words...)
 	}
 }
 
@@ -49,17 +45,13 @@ func (m *mount) wantFindings(name string, want ...[]string) {
 // count, because they are typing errors.
 func TestWrongSecretsForARealIDAreTold(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := acmeMount(t, nil)
 	m.key("globex", nil)
 	guess := func(n int) {
 		t.Helper()
 		for range n {
 			guessed, err := token.New(rand.Reader, token.Format{}, m.keyID("acme"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			noErr(t, err)
 			m.wantCodes("NOT_FOUND", guessed)
 		}
 	}
@@ -86,9 +78,7 @@ func TestWrongSecretsForARealIDAreTold(t *testing.T) {
 // once.
 func TestTheUseOfAnEndedVersionIsTold(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	v1 := m.key("acme", nil)
+	m, v1 := acmeMount(t, object{"overlap_period": "1h"})
 	v2 := m.rotate("acme", nil)
 	m.use(v1, "left-behind")
 	m.use(v2, "eu")
@@ -134,8 +124,7 @@ type rated struct {
 
 func newRated(t *testing.T, names ...string) *rated {
 	t.Helper()
-	memory := storetest.NewMemory()
-	r := &rated{mount: newMountOn(t, memory, memory, clock.NewManual(epoch)), t: t, ids: map[string]string{}}
+	r := &rated{mount: newMount(t), t: t, ids: map[string]string{}}
 	r.role(nil)
 	for _, name := range names {
 		r.key(name, nil)
@@ -258,9 +247,7 @@ func TestAnOutageOfVaultIsNoFinding(t *testing.T) {
 // read an hour for a day, which shows whether its keys fell silent, and then nothing.
 func TestAMountThatIsNoLongerUsedCostsAReadAnHourForADay(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
+	m, counting := countedMount(t)
 	m.role(nil)
 	m.use(m.key("acme", nil), "eu")
 	m.pass(time.Minute)
@@ -287,6 +274,18 @@ func TestAMountThatIsNoLongerUsedCostsAReadAnHourForADay(t *testing.T) {
 	}
 }
 
+// usedHourly lets n hours pass, in each of which a gateway verifies a token for each of some addresses.
+func (m *mount) usedHourly(n int, tokens map[string]string) {
+	m.t.Helper()
+	for range n {
+		for _, address := range slices.Sorted(maps.Keys(tokens)) {
+			m.write("verify", object{"api_key": tokens[address], "source": "gateway", "source_ip": address})
+		}
+		m.flush()
+		m.clock.Advance(time.Hour)
+	}
+}
+
 // TestANewNetworkIsTold checks that a key is reported that is used from a new network while its own
 // clients go on behind the same gateway, also if the engine restarts. A key that a cloud uses from ever new
 // networks is not.
@@ -299,12 +298,11 @@ func TestANewNetworkIsTold(t *testing.T) {
 	hours := func(n int, addresses ...string) {
 		for range n {
 			used++
-			m.write("verify", object{"api_key": cloud, "source": "gateway", "source_ip": fmt.Sprintf("2001:db8:%x::1", used)})
+			tokens := map[string]string{fmt.Sprintf("2001:db8:%x::1", used): cloud}
 			for _, address := range addresses {
-				m.write("verify", object{"api_key": acme, "source": "gateway", "source_ip": address})
+				tokens[address] = acme
 			}
-			m.flush()
-			m.clock.Advance(time.Hour)
+			m.usedHourly(1, tokens)
 		}
 	}
 	hours(15*24, "203.0.113.7", "198.51.100.1")
@@ -320,22 +318,11 @@ func TestANewNetworkIsTold(t *testing.T) {
 // because all others use the pending one.
 func TestTheCurrentVersionIsNotAnOldOne(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	v1 := m.key("acme", nil)
-	hours := func(n int, uses map[string]string) {
-		for range n {
-			for address, token := range uses {
-				m.write("verify", object{"api_key": token, "source": "gateway", "source_ip": address})
-			}
-			m.flush()
-			m.clock.Advance(time.Hour)
-		}
-	}
-	hours(11*24, map[string]string{"203.0.113.7": v1, "198.51.100.1": v1})
+	m, v1 := acmeMount(t, nil)
+	m.usedHourly(11*24, map[string]string{"203.0.113.7": v1, "198.51.100.1": v1})
 	v2 := m.rotate("acme", object{"activation_delay": "240h"})
-	hours(24, map[string]string{"203.0.113.7": v2, "198.51.100.1": v2})
-	hours(6*24, map[string]string{"203.0.113.7": v2, "198.51.100.1": v2, "192.0.2.1": v1})
+	m.usedHourly(24, map[string]string{"203.0.113.7": v2, "198.51.100.1": v2})
+	m.usedHourly(6*24, map[string]string{"203.0.113.7": v2, "198.51.100.1": v2, "192.0.2.1": v1})
 	m.wantFindings("acme", []string{"unseen_source", "192.0.2.0/24"})
 }
 
@@ -346,11 +333,7 @@ func TestAThiefWhoExchangesWithTheOwnerIsTold(t *testing.T) {
 	m := newMount(t)
 	m.selfRole(nil)
 	v1 := m.key("acme", nil)
-	for range 11 * 24 {
-		m.write("verify", object{"api_key": v1, "source": "gateway", "source_ip": "203.0.113.7"})
-		m.flush()
-		m.clock.Advance(time.Hour)
-	}
+	m.usedHourly(11*24, map[string]string{"203.0.113.7": v1})
 	for _, address := range []string{"203.0.113.7", "192.0.2.1"} {
 		if a := m.held(rotateSelfPattern, v1, address, address); a.status != http.StatusOK {
 			t.Fatalf("rotate-self answers %s", a)

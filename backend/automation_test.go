@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
@@ -74,30 +73,18 @@ func TestAfterAMonthEachKeyRotatesOnceAndNotAllAtOnce(t *testing.T) {
 
 func TestACronRotationKeepsToItsWindow(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_schedule": "0 4 * * *", "rotation_window": "1h", "overlap_period": "2h"})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1h", "overlap_period": "2h"})
 	m.pass(4*time.Hour + 2*time.Minute)
-	if m.current("acme") != 2 {
-		t.Error("the key was not rotated in its window")
-	}
+	m.wantCurrent("in its window", "acme", 2)
 	m.clock.Advance(24*time.Hour + 3*time.Hour) // the engine is down from four to seven the next day
 	m.pass(10 * time.Minute)
-	if m.current("acme") != 2 {
-		t.Error("the key was rotated outside its window")
-	}
-	if k := m.read("keys/acme"); k["next_vault_rotation"] != "2026-01-07T04:00:00Z" {
-		t.Errorf("the next rotation is at %v", k["next_vault_rotation"])
-	}
+	m.wantCurrent("outside its window", "acme", 2)
+	wantSome(t, "the next rotation", m.read("keys/acme"), object{"next_vault_rotation": "2026-01-07T04:00:00Z"})
 	m.clock.Advance(18 * time.Hour)
 	m.pass(2 * time.Hour) // in this time the next rotation is announced
-	if m.current("acme") != 2 {
-		t.Error("the key was rotated before its next window")
-	}
+	m.wantCurrent("before its next window", "acme", 2)
 	m.pass(62 * time.Minute)
-	if m.current("acme") != 3 {
-		t.Error("the key was not rotated in its next window")
-	}
+	m.wantCurrent("in its next window", "acme", 3)
 }
 
 // TestTheNextRotationIsShownInItsWindow checks that a rotation that was put off is not shown at the time
@@ -124,18 +111,12 @@ func TestTheNextRotationIsShownInItsWindow(t *testing.T) {
 			for path, shown := range map[string]object{
 				"keys": m.read("keys/acme"), "static-creds": m.read("static-creds/acme"), "inventory": m.inventoryOf(nil)["acme"],
 			} {
-				if shown["next_vault_rotation"] != next {
-					t.Errorf("%s shows the next rotation at %v, want %s", path, shown["next_vault_rotation"], next)
-				}
+				wantSome(t, path, shown, object{"next_vault_rotation": next})
 			}
 			m.pass(23*time.Hour + 57*time.Minute)
-			if got := m.current("acme"); got != version {
-				t.Errorf("before that time the version is %d, want %d", got, version)
-			}
+			m.wantCurrent("before that time", "acme", version)
 			m.pass(3 * time.Minute)
-			if got := m.current("acme"); got != version+1 {
-				t.Errorf("after that time the version is %d, want %d", got, version+1)
-			}
+			m.wantCurrent("after that time", "acme", version+1)
 			h := toJSON(m.read("history/acme"))
 			if told := strings.Count(h, "planned for 2026-01-05T04:00:00Z") + strings.Count(h, "planned for "+next); told != strings.Count(h, "planned for ") {
 				t.Errorf("the rotation was announced for another time: %s", h)
@@ -148,58 +129,40 @@ func TestTheNextRotationIsShownInItsWindow(t *testing.T) {
 // resumed waits for the next one, although a tick looks at it before, for the overlap under way.
 func TestAPauseOfRotationsKeepsToTheWindow(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_schedule": "0 4 * * *", "rotation_window": "1h", "overlap_period": "48h", "max_accepted_versions": 4})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1h", "overlap_period": "48h", "max_accepted_versions": 4})
 	m.pass(27*time.Hour + 30*time.Minute)
 	m.role(object{"disable_automated_rotation": true})
 	m.pass(4*time.Hour + 30*time.Minute)
 	m.role(object{"disable_automated_rotation": false})
 	m.pass(19*time.Hour + 59*time.Minute)
-	if got := m.current("acme"); got != 2 {
-		t.Errorf("before the window the version is %d, want 2", got)
-	}
+	m.wantCurrent("before the window", "acme", 2)
 	m.pass(3 * time.Minute)
-	if got := m.current("acme"); got != 3 {
-		t.Errorf("in the window the version is %d, want 3", got)
-	}
+	m.wantCurrent("in the window", "acme", 3)
 }
 
 // TestALateTickMissesNoWindow checks that a tick that is a little late rotates a key in a short
 // window, also if the key has missed an earlier one.
 func TestALateTickMissesNoWindow(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_schedule": "0 4 * * *", "rotation_window": "1m", "overlap_period": "2h"})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1m", "overlap_period": "2h"})
 	m.clock.Advance(6 * time.Hour) // the engine is down at four
 	m.pass(21*time.Hour + 59*time.Minute)
-	if got := m.current("acme"); got != 1 {
-		t.Errorf("before the second window the version is %d, want 1", got)
-	}
+	m.wantCurrent("before the second window", "acme", 1)
 	m.clock.Advance(150 * time.Second)
 	m.tick()
-	if got := m.current("acme"); got != 2 {
-		t.Errorf("after the second window the version is %d, want 2", got)
-	}
+	m.wantCurrent("after the second window", "acme", 2)
 }
 
 // TestARotationIsAnnouncedAfterABlockedOne checks that the next rotation is announced although the
 // last one was refused until its window was over.
 func TestARotationIsAnnouncedAfterABlockedOne(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_schedule": "0 4 * * *", "rotation_window": "1h", "overlap_period": "1h", "max_accepted_versions": 2})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1h", "overlap_period": "1h", "max_accepted_versions": 2})
 	m.pass(3 * time.Hour)
 	m.rotate("acme", object{"overlap_period": "5h"})
 	m.pass(24*time.Hour + 30*time.Minute)
-	if got := m.current("acme"); got != 2 {
-		t.Errorf("the version is %d, and there was no room for a third", got)
-	}
-	if h := toJSON(m.read("history/acme")); !strings.Contains(h, "planned for 2026-01-06T04:00:00Z") {
-		t.Errorf("the next rotation is not announced in %s", h)
-	}
+	m.wantCurrent("without room for a third", "acme", 2)
+	wantSaid(t, "the next rotation is not announced in", toJSON(m.read("history/acme")), "planned for 2026-01-06T04:00:00Z")
 }
 
 // TestCopiedEventsMoveNoRotation checks that a key that missed its window waits for the next one, also
@@ -214,22 +177,16 @@ func TestCopiedEventsMoveNoRotation(t *testing.T) {
 	m.clock.Advance(4 * time.Hour) // storage is down at four
 	m.tell()
 	m.pass(20 * time.Hour)
-	if got := m.current("acme"); got != 1 {
-		t.Errorf("before the next window the version is %d, want 1", got)
-	}
+	m.wantCurrent("before the next window", "acme", 1)
 	m.pass(62 * time.Minute)
-	if got := m.current("acme"); got != 2 {
-		t.Errorf("in the next window the version is %d, want 2", got)
-	}
+	m.wantCurrent("in the next window", "acme", 2)
 }
 
 // TestTheEndOfEachRolloverIsRecorded checks that the history says how a rollover has ended although the
 // key keeps so few versions that the old one is removed in the same step.
 func TestTheEndOfEachRolloverIsRecorded(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "1h", "overlap_period": "1h", "max_accepted_versions": 2, "max_versions": 2, "rollback_window": 0})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"rotation_period": "1h", "overlap_period": "1h", "max_accepted_versions": 2, "max_versions": 2, "rollback_window": 0})
 	m.pass(4*time.Hour + 10*time.Minute)
 	h := toJSON(m.read("history/acme"))
 	retired, completed := strings.Count(h, `"version.retired"`), strings.Count(h, `"rollover.completed"`)
@@ -240,9 +197,7 @@ func TestTheEndOfEachRolloverIsRecorded(t *testing.T) {
 
 func TestAKeyThatIsEnabledAgainRotatesAtMostOnce(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "1h", "overlap_period": "30m"})
-	v1 := m.key("acme", nil)
+	m, v1 := acmeMount(t, object{"rotation_period": "1h", "overlap_period": "30m"})
 	m.write("keys/acme", object{"enabled": false})
 	m.pass(5 * time.Hour)
 	m.wantStates("acme", "active")
@@ -250,44 +205,29 @@ func TestAKeyThatIsEnabledAgainRotatesAtMostOnce(t *testing.T) {
 	m.write("keys/acme", object{"enabled": true})
 	m.wantCodes("VALID", v1)
 	m.pass(20 * time.Minute)
-	if got := m.current("acme"); got != 2 {
-		t.Errorf("after enabling the version is %d, want one overdue rotation", got)
-	}
+	m.wantCurrent("after enabling", "acme", 2)
 	m.pass(20 * time.Minute)
-	if got := m.current("acme"); got != 2 {
-		t.Errorf("after enabling the version is %d, want one overdue rotation", got)
-	}
+	m.wantCurrent("after enabling", "acme", 2)
 }
 
 func TestAScheduledRotationWaitsForRoom(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "2h", "overlap_period": "90m", "max_accepted_versions": 2, "max_overlap_period": "10h"})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"rotation_period": "2h", "overlap_period": "90m", "max_accepted_versions": 2, "max_overlap_period": "10h"})
 	m.clock.Advance(time.Hour)
 	m.rotate("acme", nil)
 	m.write("extend/acme", object{"overlap_period": "5h"})
 	m.pass(2*time.Hour + 2*time.Minute)
-	k := m.read("keys/acme")
-	if m.current("acme") != 2 || !strings.Contains(fmt.Sprint(k["rotation_blocked"]), "max_accepted_versions") {
-		t.Errorf("a rotation without room: version %v, blocked %v", k["current_version"], k["rotation_blocked"])
-	}
-	if !strings.Contains(toJSON(m.read("history/acme")), "rotation.blocked") {
-		t.Error("history does not tell that the rotation waits")
-	}
+	m.wantCurrent("without room", "acme", 2)
+	wantSaid(t, "rotation_blocked", fmt.Sprint(m.read("keys/acme")["rotation_blocked"]), "max_accepted_versions")
+	wantSaid(t, "the history", toJSON(m.read("history/acme")), "rotation.blocked")
 	m.write("retire/acme", object{"force": true}) // makes room
 	m.pass(2 * time.Minute)
-	k = m.read("keys/acme")
-	if m.current("acme") != 3 || k["rotation_blocked"] != nil {
-		t.Errorf("with room: version %v, blocked %v", k["current_version"], k["rotation_blocked"])
-	}
+	wantSome(t, "with room", m.read("keys/acme"), object{"current_version": 3, "rotation_blocked": nil})
 }
 
 func TestAScheduledRotationWaitsForThePendingVersion(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "1h", "overlap_period": "30m"})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"rotation_period": "1h", "overlap_period": "30m"})
 	m.rotate("acme", object{"activation_delay": "3h"})
 	m.pass(2*time.Hour + 30*time.Minute)
 	m.wantStates("acme", "active pending")
@@ -298,9 +238,7 @@ func TestAScheduledRotationWaitsForThePendingVersion(t *testing.T) {
 
 func TestExtendUntilDrained(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "max_overlap_period": "10h", "extend_until_drained": true, "drain_quiet_period": "30m"})
-	v1 := m.key("acme", nil)
+	m, v1 := acmeMount(t, object{"overlap_period": "1h", "max_overlap_period": "10h", "extend_until_drained": true, "drain_quiet_period": "30m"})
 	v2 := m.rotate("acme", nil)
 	for range 6 {
 		m.verdict(v1, object{"source": "eu"})
@@ -346,23 +284,17 @@ func TestARolesScheduleShowsAtOnce(t *testing.T) {
 	m.tick() // this runs the job
 	m.pass(62 * time.Minute)
 	for i := range 20 {
-		if got := m.current(fmt.Sprintf("k%d", i)); got != 2 {
-			t.Errorf("key %d has version %d after its role came to rotate it hourly", i, got)
-		}
+		m.wantCurrent("once its role rotates hourly", fmt.Sprintf("k%d", i), 2)
 	}
 	m.role(object{"rotation_period": "720h"})
 	m.tick()
 	m.pass(3 * time.Hour)
-	if got := m.current("k0"); got != 2 {
-		t.Errorf("the key was rotated again, to version %d, under the former schedule", got)
-	}
+	m.wantCurrent("when the former schedule is due", "k0", 2)
 }
 
 func TestTheJobAfterAChangeOfScheduleSurvivesARestart(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	faulty := storetest.NewFaulty(memory)
-	m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
+	m, faulty := faultyMount(t)
 	m.role(object{"overlap_period": "30m"})
 	for i := range 30 {
 		m.key(fmt.Sprintf("k%d", i), nil)
@@ -378,16 +310,14 @@ func TestTheJobAfterAChangeOfScheduleSurvivesARestart(t *testing.T) {
 		}
 	})
 	m.role(object{"rotation_period": "1h"})
-	crashed := memory.Clone()
+	crashed := m.memory.Clone()
 	faulty.Before(nil)
 	close(hang)
 	next := newMountOn(t, crashed, crashed, m.clock)
 	next.tick()
 	next.pass(62 * time.Minute)
 	for i := range 30 {
-		if got := next.current(fmt.Sprintf("k%d", i)); got != 2 {
-			t.Errorf("key %d has version %d", i, got)
-		}
+		next.wantCurrent("after a restart", fmt.Sprintf("k%d", i), 2)
 	}
 }
 
@@ -410,9 +340,7 @@ func TestRotatingARole(t *testing.T) {
 	m.remove("keys/gone")
 
 	job := m.write("roles/r/rotate", object{"reason": "a leak in CI"})
-	if job["state"] != "running" || job["started_time"] != "2026-01-05T00:00:00Z" || job["finished_time"] != nil {
-		t.Errorf("the job begins as %v", job)
-	}
+	wantSome(t, "the job", job, object{"state": "running", "started_time": "2026-01-05T00:00:00Z", "finished_time": nil})
 	m.refused(badStatus, logical.UpdateOperation, "roles/r/rotate", nil, "under way")
 	wantSome(t, "before a tick", m.read("roles/r/rotate"), object{"state": "running", "percent": 0})
 	m.tick()
@@ -423,18 +351,14 @@ func TestRotatingARole(t *testing.T) {
 	if got := without(done, "failures"); !same(got, want) {
 		t.Errorf("the job is %v, want %v", got, want)
 	}
-	if failures := toJSON(done["failures"]); !strings.Contains(failures, `"key":"full"`) || !strings.Contains(failures, "max_accepted_versions") {
-		t.Errorf("its failures are %s", failures)
-	}
+	wantSaid(t, "its failures", toJSON(done["failures"]), `"key":"full"`, "max_accepted_versions")
 	for i := range 20 {
 		m.wantStates(fmt.Sprintf("k%02d", i), "retiring active")
 	}
 	m.wantStates("off", "active")
 	m.wantStates("ended", "revoked")
 	m.wantStates("stranger", "active")
-	if h := toJSON(m.read("history/k00")); !strings.Contains(h, text(t, job["job_id"])) || !strings.Contains(h, "a leak in CI") {
-		t.Errorf("history is %s", h)
-	}
+	wantSaid(t, "history", toJSON(m.read("history/k00")), text(t, job["job_id"]), "a leak in CI")
 	m.write("roles/r/rotate", object{"overlap_period": 0, "force": true})
 	m.tick()
 	m.wantStates("k00", "retired retired active")
@@ -445,9 +369,7 @@ func TestRotatingARole(t *testing.T) {
 	m.refused(http.StatusNotFound, logical.ReadOperation, "roles/empty/rotate", nil)
 	m.write("roles/empty/rotate", nil)
 	m.tick()
-	if job := m.read("roles/empty/rotate"); job["state"] != "finished" || number(t, job["rotated"]) != 0 {
-		t.Errorf("the job of an empty role is %v", job)
-	}
+	wantSome(t, "the job of an empty role", m.read("roles/empty/rotate"), object{"state": "finished", "rotated": 0})
 }
 
 // TestRotatingARoleGoesOnAfterACrash lets the job crash at many points. Each key must be
@@ -481,31 +403,21 @@ func TestRotatingARoleGoesOnAfterACrash(t *testing.T) {
 			t.Errorf("crash at write %d (%v): the job is %v", at, err, job)
 		}
 		for i := range keys {
-			if got := next.current(fmt.Sprintf("k%02d", i)); got != 2 {
-				t.Errorf("crash at write %d: key %d has version %d", at, i, got)
-			}
+			next.wantCurrent(fmt.Sprint("after a crash at write ", at), fmt.Sprintf("k%02d", i), 2)
 		}
 	}
 }
 
 func TestSweep(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "1h", "overlap_period": "30m", "notify_before": 0, "reminders": []any{}})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"rotation_period": "1h", "overlap_period": "30m", "notify_before": 0, "reminders": []any{}})
 	m.key("bcme", nil)
 	m.clock.Advance(time.Hour - time.Second)
-	if got := m.sweep(); number(t, got["keys"]) != 0 || number(t, got["damaged"]) != 0 || got["suspended"] != false {
-		t.Errorf("before anything is due sweep answers %v", got)
-	}
+	wantSome(t, "before anything is due sweep", m.sweep(), object{"keys": 0, "damaged": 0, "suspended": false})
 	m.clock.Advance(time.Second + time.Millisecond) // the minute is still open
-	if got := m.sweep(); number(t, got["keys"]) != 2 {
-		t.Errorf("sweep answers %v, want two keys", got)
-	}
+	wantSome(t, "sweep", m.sweep(), object{"keys": 2})
 	m.wantStates("acme", "retiring active")
-	if got := m.sweep(); number(t, got["keys"]) != 0 {
-		t.Errorf("a second sweep answers %v", got)
-	}
+	wantSome(t, "a second sweep", m.sweep(), object{"keys": 0})
 	m.clock.Advance(30 * time.Minute)
 	m.sweep()
 	m.wantStates("bcme", "retired active")
@@ -513,9 +425,7 @@ func TestSweep(t *testing.T) {
 
 func TestAKeyWhoseHardAgeIsOverIsRotatedAtOnce(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "2h", "overlap_period": "30m", "version_ttl": "150m"})
-	v1 := m.key("acme", nil)
+	m, v1 := acmeMount(t, object{"rotation_period": "2h", "overlap_period": "30m", "version_ttl": "150m"})
 	m.clock.Advance(3 * time.Hour) // an outage
 	m.wantCodes("EXPIRED", v1)
 	m.pass(2 * time.Minute)
@@ -525,9 +435,7 @@ func TestAKeyWhoseHardAgeIsOverIsRotatedAtOnce(t *testing.T) {
 
 func TestAutomationLeavesKeysAloneThatWereEndedByForce(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "1h", "overlap_period": "30m"})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"rotation_period": "1h", "overlap_period": "30m"})
 	m.write("revoke/acme", object{"all": true, "force": true})
 	m.pass(3 * time.Hour)
 	m.wantStates("acme", "revoked")
@@ -553,9 +461,7 @@ func TestAChangeOfARoleDoesNotOvertakeAClientThatSleeps(t *testing.T) {
 		for _, bulk := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, bulk %v", name, bulk), func(t *testing.T) {
 				t.Parallel()
-				m := newMount(t)
-				m.write("roles/r", c.before)
-				key := text(t, m.write("keys/acme", object{"role": "r"})["api_key"])
+				m, key := acmeMount(t, c.before)
 				m.clock.Advance(23 * time.Hour)
 				wake := m.clock.Now().Add(time.Duration(number(t, m.read("static-creds/acme")["ttl"]))*time.Second + time.Second)
 				m.write("roles/r", c.after)
@@ -564,13 +470,9 @@ func TestAChangeOfARoleDoesNotOvertakeAClientThatSleeps(t *testing.T) {
 					m.write("roles/r/rotate", nil)
 				}
 				for m.clock.Now().Before(wake) {
-					if err := m.opened().bulk.Run(t.Context()); err != nil {
-						t.Fatal(err)
-					}
+					noErr(t, m.opened().bulk.Run(t.Context()))
 					m.write("sweep", nil)
-					if code := m.write("verify", object{"api_key": key})["code"]; code != "VALID" {
-						t.Fatalf("%s before the client wakes its key is %s", wake.Sub(m.clock.Now()), code)
-					}
+					m.wantCodes("VALID", key)
 					m.clock.Advance(min(time.Minute, wake.Sub(m.clock.Now())))
 				}
 				m.clock.Advance(5 * time.Minute)
@@ -614,9 +516,7 @@ func TestRotatingARoleWarnsOfClientsWhoHaveJustChanged(t *testing.T) {
 
 func TestRotateWarnsOfWhatClientsWereToldBeforeAChange(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.write("roles/r", object{"overlap_period": "24h"})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"overlap_period": "24h"})
 	m.write("roles/r", object{"overlap_period": "10m"})
 	if a := m.request(logical.UpdateOperation, "rotate/acme", nil); len(a.warnings) != 1 {
 		t.Errorf("rotate warns %q", a.warnings)

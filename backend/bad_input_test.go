@@ -109,9 +109,7 @@ func TestNoFieldEchoesASecretOfTheWrongKind(t *testing.T) {
 			}
 		}
 	}
-	if diff := before.diff(m.snapshot()); diff != "" {
-		t.Errorf("requests that were refused changed %s", diff)
-	}
+	m.wantSameStorage("requests that were refused", before)
 	if cases < 500 {
 		t.Errorf("only %d cases were made: the generator is broken", cases)
 	}
@@ -169,9 +167,7 @@ func TestNoBatchItemEchoesASecret(t *testing.T) {
 			t.Errorf("%s echoes a secret: %s", path, toJSON(data))
 		}
 	}
-	if diff := before.diff(m.snapshot()); diff != "" {
-		t.Errorf("items that were refused changed %s", diff)
-	}
+	m.wantSameStorage("items that were refused", before)
 }
 
 // TestValuesOfTheRightKindAreNotEchoedEither checks the same for secrets in text fields
@@ -278,9 +274,7 @@ func TestNamesThatCannotBe(t *testing.T) {
 					if len(a.errText) > 400 {
 						t.Errorf("%s %.60q: the error echoes %d bytes", op, url, len(a.errText))
 					}
-					if diff := before.diff(m.snapshot()); diff != "" {
-						t.Errorf("%s %.60q changed %s", op, url, diff)
-					}
+					m.wantSameStorage(fmt.Sprintf("%s %.60q", op, url), before)
 				}
 				// An empty name leads to the list, or to no path.
 				url := strings.NewReplacer("^", "", "$", "", group, "").Replace(path.Pattern)
@@ -300,13 +294,8 @@ func TestNamesInBodies(t *testing.T) {
 	t.Parallel()
 	m, leasedID := furnished(t)
 	for url, field := range map[string]string{"roles/r": "role", "keys/acme": "name", "rotate/acme": "name"} {
-		name := "acme"
-		if field == "role" {
-			name = "r"
-		}
-		if a := m.request(logical.UpdateOperation, url, object{field: name}); a.status >= 300 {
-			t.Errorf("%s with an equal %s: %s", url, field, a)
-		}
+		_, name, _ := strings.Cut(url, "/")
+		m.write(url, object{field: name})
 		m.secret(marker)
 		for _, other := range []any{"other", marker, "", []any{marker}, object{marker: marker}, 5, nil} {
 			m.refused(badStatus, logical.UpdateOperation, url, object{field: other}, field)
@@ -369,9 +358,7 @@ func TestNumbersAndFlagsThatCannotBe(t *testing.T) {
 		m.refused(badStatus, logical.UpdateOperation, "revoke/acme", object{"version": 1, "force": v}, "force")
 	}
 	for _, v := range []any{"true", "false", true, false, "1", "0"} {
-		if a := m.request(logical.UpdateOperation, "roles/manual", object{"retrievable": v}); a.status != http.StatusNoContent {
-			t.Errorf("retrievable=%v: %s", v, a)
-		}
+		m.answers(http.StatusNoContent, logical.UpdateOperation, "roles/manual", object{"retrievable": v})
 	}
 	for name, values := range map[string][]any{"leak_rate": {0, 6001, -1}, "usage_retention": {"59m", "8761h", 0}, "report_leak": {"maybe"}} {
 		for _, v := range values {
@@ -443,15 +430,10 @@ func TestRolesThatCannotBe(t *testing.T) {
 		for _, op := range []logical.Operation{logical.UpdateOperation, logical.PatchOperation} {
 			m.refused(badStatus, op, "roles/r", c.data, strings.Fields(c.words)...)
 		}
-		data := object{"scopes": []any{"read", "write"}, "overlap_period": "1h"}
-		for name, v := range c.data {
-			data[name] = v
-		}
+		data := join2(object{"scopes": []any{"read", "write"}, "overlap_period": "1h"}, c.data)
 		m.refused(badStatus, logical.UpdateOperation, "roles/new", data, strings.Fields(c.words)...)
 	}
-	if a := m.request(logical.UpdateOperation, "roles/one", object{"max_accepted_versions": 1, "overlap_period": 0}); a.status != http.StatusNoContent {
-		t.Errorf("max_accepted_versions=1 with overlap_period=0: %s", a)
-	}
+	m.answers(http.StatusNoContent, logical.UpdateOperation, "roles/one", object{"max_accepted_versions": 1, "overlap_period": 0})
 	m.refused(notFoundStatus, logical.PatchOperation, "roles/absent", object{"prefix": "a"}, "absent")
 }
 
@@ -503,9 +485,7 @@ func TestWritesOfKeysThatExist(t *testing.T) {
 				t.Errorf("%s of what is so already: %s", op, a)
 			}
 		}
-		if diff := before.diff(m.snapshot()); diff != "" {
-			t.Errorf("writing what is so already changed %s", diff)
-		}
+		m.wantSameStorage("writing what is so already", before)
 	}
 }
 
@@ -549,10 +529,7 @@ func TestBatches(t *testing.T) {
 	}
 	results := list(t, data["batch_results"])
 	for i, b := range bad {
-		one := aMap(t, results[i+1])
-		if s, _ := one["error"].(string); !strings.Contains(s, b.word) {
-			t.Errorf("item %s is answered %v, want an error about %s", toJSON(b.item), one, b.word)
-		}
+		wantSaid(t, toJSON(b.item), text(t, aMap(t, results[i+1])["error"]), b.word)
 	}
 	if first, again := aMap(t, results[0]), aMap(t, results[len(results)-2]); first["key_id"] == nil || first["key_id"] != again["key_id"] {
 		t.Errorf("importing the same again answers %v, first it was %v", again, first)
@@ -615,9 +592,7 @@ func TestAMegabyteOfJunk(t *testing.T) {
 			}
 		}
 	}
-	if diff := before.diff(m.snapshot()); diff != "" {
-		t.Errorf("junk changed %s", diff)
-	}
+	m.wantSameStorage("junk", before)
 	m.wantCodes("MALFORMED", junk)
 }
 
@@ -702,9 +677,7 @@ func TestNulls(t *testing.T) {
 				nulls[name] = nil
 			}
 		}
-		if a := m.request(logical.UpdateOperation, url, nulls); a.status != http.StatusNoContent {
-			t.Errorf("%s with nulls: %s", url, a)
-		}
+		m.answers(http.StatusNoContent, logical.UpdateOperation, url, nulls)
 	}
 	after := m.snapshot()
 	for path := range before {
@@ -712,9 +685,7 @@ func TestNulls(t *testing.T) {
 			t.Errorf("nulls in a write changed %s", path)
 		}
 	}
-	if r := m.read("roles/r"); number(t, r["overlap_period"]) != 3600 || !same(r["scopes"], []any{"read", "write"}) {
-		t.Errorf("nulls in a write changed the role: %v", r)
-	}
+	wantSome(t, "nulls in a write changed the role", m.read("roles/r"), object{"overlap_period": 3600, "scopes": []any{"read", "write"}})
 	m.refused(badStatus, logical.UpdateOperation, "verify", object{"api_key": nil}, "api_key")
 	m.refused(badStatus, logical.UpdateOperation, "import", object{"batch_input": nil}, "batch_input")
 	m.refused(badStatus, logical.UpdateOperation, "revoke/acme", object{"version": nil, "all": nil}, "version")

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"os"
 	"strings"
@@ -46,9 +45,7 @@ func openBench(tb testing.TB, memory *storetest.Memory, c *clock.Manual) *bench 
 		Logger: hclog.NewNullLogger(), StorageView: storage, BackendUUID: "uuid", Config: map[string]string{},
 		System: &logical.StaticSystemView{DefaultLeaseTTLVal: 24 * time.Hour, MaxLeaseTTLVal: 768 * time.Hour, PluginEnvironment: &logical.PluginEnvironment{}},
 	}, c, rand.Reader)
-	if err != nil {
-		tb.Fatal(err)
-	}
+	noErr(tb, err)
 	tb.Cleanup(func() { b.Cleanup(context.WithoutCancel(tb.Context())) })
 	if err := b.Initialize(tb.Context(), &logical.InitializationRequest{Storage: storage}); err != nil {
 		tb.Fatalf("initialize: %v", err)
@@ -104,9 +101,7 @@ func (m *bench) read(path string) map[string]any {
 // tell records outstanding events, and delivers them.
 func (m *bench) tell() {
 	m.tb.Helper()
-	if err := m.opened().tellOnce(m.tb.Context()); err != nil {
-		m.tb.Fatal(err)
-	}
+	noErr(m.tb, m.opened().tellOnce(m.tb.Context()))
 }
 
 // verify verifies a key, which must be valid.
@@ -326,9 +321,7 @@ func (m *bench) rotatesNext(name string) bool {
 		m.tb.Fatalf("key %s does not rotate", name)
 	}
 	at, err := time.Parse(time.RFC3339Nano, next)
-	if err != nil {
-		m.tb.Fatal(err)
-	}
+	noErr(m.tb, err)
 	return at.Sub(m.clock.Now()) < time.Minute
 }
 
@@ -393,23 +386,9 @@ func newSmallBench(b *testing.B) (*bench, string) {
 	return m, key
 }
 
-// arrived returns data as a plugin gets them, decoded from JSON.
-func arrived(b *testing.B, data map[string]any) map[string]any {
-	b.Helper()
-	text, err := json.Marshal(data)
-	if err != nil {
-		b.Fatal(err)
-	}
-	var out map[string]any
-	if err := json.Unmarshal(text, &out); err != nil {
-		b.Fatal(err)
-	}
-	return out
-}
-
 func BenchmarkVerify(b *testing.B) {
 	m, key := newSmallBench(b)
-	data := arrived(b, map[string]any{"api_key": key, "scopes": []string{"read"}, "source": "eu-1"})
+	data := overTheWire(b, map[string]any{"api_key": key, "scopes": []string{"read"}, "source": "eu-1"})
 	b.ReportAllocs()
 	for b.Loop() {
 		m.write("verify", data)
@@ -418,7 +397,7 @@ func BenchmarkVerify(b *testing.B) {
 
 func BenchmarkVerifyParallel(b *testing.B) {
 	m, key := newSmallBench(b)
-	data := arrived(b, map[string]any{"api_key": key, "scopes": []string{"read"}, "source": "eu-1"})
+	data := overTheWire(b, map[string]any{"api_key": key, "scopes": []string{"read"}, "source": "eu-1"})
 	b.ReportAllocs()
 	b.SetParallelism(8)
 	b.RunParallel(func(pb *testing.PB) {
@@ -438,7 +417,7 @@ func BenchmarkVerifyBatch(b *testing.B) {
 	for i := range items {
 		items[i] = map[string]any{"api_key": key, "source": "eu-1"}
 	}
-	data := arrived(b, map[string]any{"batch_input": items})
+	data := overTheWire(b, map[string]any{"batch_input": items})
 	b.ReportAllocs()
 	for b.Loop() {
 		m.write("verify", data)

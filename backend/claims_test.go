@@ -112,10 +112,19 @@ func (b *inbox) code(t *testing.T, version int) string {
 func (m *mount) claimHook(b *inbox, fields object) {
 	m.t.Helper()
 	data := object{"url": b.URL, "allow_private": true, "deliver": "claim", "roles": "r", "events": "version.activated"}
-	for name, value := range fields {
-		data[name] = value
-	}
-	m.write("webhooks/claims", data)
+	m.write("webhooks/claims", join2(data, fields))
+}
+
+// claimMount is acmeMount with a webhook that has delivered the claim of version 1.
+func claimMount(t *testing.T, role object) (m *mount, b *inbox, v1 string) {
+	t.Helper()
+	m, b = newMount(t), newInbox(t)
+	m.claimHook(b, nil)
+	m.role(role)
+	v1 = m.key("acme", nil)
+	m.tell()
+	m.delivered()
+	return m, b, v1
 }
 
 // unkept returns the fields of a role whose keys rotate and are not stored.
@@ -189,15 +198,8 @@ func (m *mount) passDelivering(d time.Duration) {
 // the redemption of their codes.
 func TestKeysThatAreNotKeptRotateByClaims(t *testing.T) {
 	t.Parallel()
-	m, b := newMount(t), newInbox(t)
-	m.claimHook(b, nil)
-	m.role(unkept())
-	v1 := m.key("acme", nil)
-	m.tell()
-	m.delivered()
-	if got := text(t, m.write("claim", object{"code": b.code(t, 1)})[fieldAPIKey]); got != v1 {
-		t.Error("the claim of version 1 is another key")
-	}
+	m, b, v1 := claimMount(t, unkept())
+	wantSome(t, "the claim of version 1", m.write("claim", object{"code": b.code(t, 1)}), object{fieldAPIKey: v1})
 	m.passDelivering(61 * time.Minute)
 	code := b.code(t, 2)
 	m.delivered()
@@ -209,14 +211,10 @@ func TestKeysThatAreNotKeptRotateByClaims(t *testing.T) {
 	claimed := m.write("claim", object{"code": code})
 	v2 := text(t, claimed[fieldAPIKey])
 	m.wantCodes("VALID VALID", v1, v2)
-	if claimed[fieldName] != "acme" || number(t, claimed[fieldVersion]) != 2 {
-		t.Errorf("the claim answers %v", claimed)
-	}
+	wantSome(t, "the claim", claimed, object{fieldName: "acme", fieldVersion: 2})
 	m.wantNothingKept("after the redemption")
 	m.refused(badStatus, logical.UpdateOperation, "claim", object{"code": "claim_1_x"}, "code is not a claim")
-	if a := m.request(logical.UpdateOperation, "claim", object{"code": code}); a.status != badStatus {
-		t.Errorf("claimed again: %s", a)
-	}
+	m.answers(badStatus, logical.UpdateOperation, "claim", object{"code": code})
 	m.tell()
 	history := toJSON(m.read("history/acme"))
 	if strings.Count(history, "claim.redeemed") != 2 || strings.Count(history, "claim.reused") != 1 {
@@ -228,9 +226,7 @@ func TestKeysThatAreNotKeptRotateByClaims(t *testing.T) {
 		t.Error("a replay shows the key")
 	}
 	m.tell()
-	if got := text(t, m.write("claim", object{"code": b.code(t, 3)})[fieldAPIKey]); got != v3 {
-		t.Error("the claim of version 3 is another key")
-	}
+	wantSome(t, "the claim of version 3", m.write("claim", object{"code": b.code(t, 3)}), object{fieldAPIKey: v3})
 	m.delivered()
 	m.wantNothingKept("in the end")
 }
@@ -240,12 +236,7 @@ func TestKeysThatAreNotKeptRotateByClaims(t *testing.T) {
 // no code for it.
 func TestAWebhookThatComesBackHandsAKeyOverSoon(t *testing.T) {
 	t.Parallel()
-	m, b := newMount(t), newInbox(t)
-	m.claimHook(b, nil)
-	m.role(object{"retrievable": false, "rotation_period": "10h", "overlap_period": "30m", "activation_delay": "20m", "version_ttl": "11h", "rollback_window": "2h"})
-	v1 := m.key("acme", nil)
-	m.tell()
-	m.delivered()
+	m, b, v1 := claimMount(t, object{"retrievable": false, "rotation_period": "10h", "overlap_period": "30m", "activation_delay": "20m", "version_ttl": "11h", "rollback_window": "2h"})
 	for i := 0; m.states("acme") == "active" && i < 800; i++ {
 		m.pass(time.Minute)
 	}
@@ -270,21 +261,14 @@ func TestAWebhookThatComesBackHandsAKeyOverSoon(t *testing.T) {
 // again each minute.
 func TestAReceiverThatIsBackGetsItsCodeSoon(t *testing.T) {
 	t.Parallel()
-	m, b := newMount(t), newInbox(t)
-	m.claimHook(b, nil)
-	m.role(object{"overlap_period": "4s"})
-	m.key("acme", nil)
-	m.tell()
-	m.delivered()
+	m, b, _ := claimMount(t, object{"overlap_period": "4s"})
 	b.answers(http.StatusBadGateway)
 	v2 := m.rotate("acme", nil)
 	m.tell()
 	b.code(t, 2)
-	undelivered := func(want any) {
+	undelivered := func(hook any) {
 		t.Helper()
-		if id := m.write("identify", object{"name": "acme"}); id["claim_webhook"] != want {
-			t.Errorf("the webhook that has not delivered the code is %v, want %v", id["claim_webhook"], want)
-		}
+		wantSome(t, "identify", m.write("identify", object{"name": "acme"}), object{"claim_webhook": hook})
 	}
 	eventually(t, "the failure", func() bool { return m.read("webhooks/claims")["failing_since"] != nil })
 	undelivered("claims")
@@ -299,9 +283,7 @@ func TestAReceiverThatIsBackGetsItsCodeSoon(t *testing.T) {
 	undelivered(nil)
 	posts := b.posts()
 	code := text(t, posts[len(posts)-1].data["claim_code"])
-	if got := text(t, m.write("claim", object{"code": code})[fieldAPIKey]); got != v2 {
-		t.Error("the code that came at last is for another key")
-	}
+	wantSome(t, "the code that came at last", m.write("claim", object{"code": code}), object{fieldAPIKey: v2})
 }
 
 // TestASecretOfAWebhookMayEndWithALineBreak checks that white space around a secret is ignored.
@@ -312,9 +294,7 @@ func TestASecretOfAWebhookMayEndWithALineBreak(t *testing.T) {
 	m.claimHook(b, object{"secret": " " + secret + "\r\n"})
 	m.write("webhooks/claims/test", nil)
 	receiver, err := standardwebhooks.NewWebhook(secret)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, err)
 	if got := b.posts()[0]; receiver.VerifyIgnoringTimestamp(got.body, got.header) != nil {
 		t.Error("the message is not signed with the secret")
 	}
@@ -344,9 +324,7 @@ func TestWhatIsDoneWithACodeIsToldWhenStorageIsBack(t *testing.T) {
 			}
 			told := func() int { m.tell(); return strings.Count(toJSON(m.read("history/acme")), event) }
 			faulty.Inject(storetest.Fault{At: 1, Rest: true, Only: func(op storetest.Op) bool { return strings.HasPrefix(op.String(), "put key/") }})
-			if a := m.request(logical.UpdateOperation, "claim", code); a.status != want {
-				t.Errorf("with a key that cannot be written it answers %s", a)
-			}
+			m.answers(want, logical.UpdateOperation, "claim", code)
 			if err := m.engineNow().endClaims(t.Context()); err != nil {
 				t.Errorf("before its minute is over a claim is swept: %v", err)
 			}
@@ -396,9 +374,7 @@ func TestAClaimThatNobodyRedeemsTakesItsKeyAlong(t *testing.T) {
 	m = m.reopen()
 	m.passDelivering(2 * time.Minute)
 	m.flush()
-	if a := m.request(logical.UpdateOperation, "claim", object{"code": code}); a.status != badStatus {
-		t.Errorf("claimed after its end: %s", a)
-	}
+	m.answers(badStatus, logical.UpdateOperation, "claim", object{"code": code})
 	m.clock.Advance(24 * time.Hour) // version 1 has superseded none, so its claim lives for a day
 	m.flush()
 	m.wantNothingKept("after the end")
@@ -447,24 +423,15 @@ func TestAPromotionOfWhatNobodyCanClaimWarns(t *testing.T) {
 	for _, kept := range []bool{false, true} {
 		t.Run(fmt.Sprintf("kept %t", kept), func(t *testing.T) {
 			t.Parallel()
-			m, b := newMount(t), newInbox(t)
-			m.claimHook(b, nil)
-			role := unkept()
-			role["activation_delay"] = "10m"
-			m.role(role)
-			m.key("acme", nil)
-			m.tell()
-			m.delivered()
+			m, b, _ := claimMount(t, join2(unkept(), object{"activation_delay": "10m"}))
 			m.passDelivering(65 * time.Minute)
 			if kept {
 				m.patch("roles/r", object{"retrievable": true})
 			}
 			m.write("webhooks/other", object{"url": b.URL, "allow_private": true})
 			m.remove("webhooks/claims")
-			a := m.request(logical.UpdateOperation, "promote/acme", nil)
-			if a.status != http.StatusOK || number(t, a.data[fieldVersion]) != 2 {
-				t.Fatalf("%s", a)
-			}
+			a := m.answers(http.StatusOK, logical.UpdateOperation, "promote/acme", nil)
+			wantSome(t, "promote", a.data, object{fieldVersion: 2})
 			if warned := strings.Contains(strings.Join(a.warnings, "\n"), "no client can claim"); warned == kept {
 				t.Errorf("warned %t: %q", warned, a.warnings)
 			}
@@ -514,18 +481,11 @@ func TestARotationWaitsForItsWebhook(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m, b := newMount(t), newInbox(t)
-			m.claimHook(b, nil)
-			m.role(unkept())
-			m.key("acme", nil)
-			m.tell()
-			b.code(t, 1)
+			m, b, _ := claimMount(t, unkept())
 			c.away(m, b)
-			before, version := m.states("acme"), m.current("acme")
+			version := m.current("acme")
 			m.passDelivering(3 * time.Hour)
-			if m.current("acme") != version {
-				t.Fatalf("it was rotated: %s, then %s", before, m.states("acme"))
-			}
+			m.wantCurrent("without the webhook", "acme", version)
 			if history := toJSON(m.read("history/acme")); strings.Count(history, "rotation.blocked") != 1 || !strings.Contains(history, strings.ReplaceAll(c.why, `\"`, `\\\"`)) && !strings.Contains(history, c.why) {
 				t.Errorf("the history is %s", history)
 			}
@@ -541,13 +501,7 @@ func TestARotationWaitsForItsWebhook(t *testing.T) {
 // arrive, and give the active key once. Nothing of the key stays in storage.
 func TestNoCrashLosesAKeyThatIsNotKept(t *testing.T) {
 	t.Parallel()
-	base, b := newMount(t), newInbox(t)
-	base.claimHook(b, nil)
-	base.role(unkept())
-	v1 := base.key("acme", nil)
-	base.tell()
-	b.code(t, 1)
-	base.delivered()
+	base, _, v1 := claimMount(t, unkept())
 	base.Cleanup(t.Context())
 	for fault := range storetest.AtEach(slices.Concat(storetest.Crashes, storetest.Failures)...) {
 		crashWhileHandingOver(t, base.memory.Clone(), v1, fault)
@@ -641,12 +595,7 @@ func TestTheLastWebhookThatHandsKeysOverIsMissed(t *testing.T) {
 // key has dropped its version, even if the claim still has the key.
 func TestACodeOfAVersionThatIsForgottenHandsOutNothing(t *testing.T) {
 	t.Parallel()
-	m, b := newMount(t), newInbox(t)
-	m.claimHook(b, nil)
-	m.role(object{"retrievable": false, "overlap_period": 0, "rollback_window": 0, "max_accepted_versions": 2, "max_versions": 2})
-	m.key("acme", nil)
-	m.tell()
-	m.delivered()
+	m, b, _ := claimMount(t, object{"retrievable": false, "overlap_period": 0, "rollback_window": 0, "max_accepted_versions": 2, "max_versions": 2})
 	code := object{"code": b.code(t, 1)}
 	m.rotate("acme", nil)
 	m.rotate("acme", nil)
@@ -660,19 +609,11 @@ func TestACodeOfAVersionThatIsForgottenHandsOutNothing(t *testing.T) {
 // answered like static-creds: with the key and a warning.
 func TestACodeOfADisabledKeyIsGoodWithAWarning(t *testing.T) {
 	t.Parallel()
-	m, b := newMount(t), newInbox(t)
-	m.claimHook(b, nil)
-	m.role(nil)
-	m.key("acme", nil)
-	m.tell()
-	m.delivered()
+	m, b, v1 := claimMount(t, nil)
 	m.patch("keys/acme", object{"enabled": false})
-	redeemed := m.request(logical.UpdateOperation, "claim", object{"code": b.code(t, 1)})
-	read := m.request(logical.ReadOperation, "static-creds/acme", nil)
-	for what, a := range map[string]*answer{"a code": redeemed, "static-creds": read} {
-		if a.status != http.StatusOK || a.data["api_key"] != read.data["api_key"] || !slices.ContainsFunc(a.warnings, func(w string) bool { return strings.Contains(w, "disabled") }) {
-			t.Errorf("%s of a disabled key is answered %s", what, a)
-		}
+	for what, a := range map[string]*answer{"a code": m.claimed(b.code(t, 1)), "static-creds": m.request(logical.ReadOperation, "static-creds/acme", nil)} {
+		wantSome(t, what, a.data, object{fieldAPIKey: v1})
+		m.wantWarning(a, "disabled")
 	}
 }
 
@@ -697,10 +638,7 @@ func TestACodeLivesForTheOverlapThatBeganWithIt(t *testing.T) {
 	m.tell()
 	m.delivered()
 	posts := b.posts()
-	last := posts[len(posts)-1]
-	if last.data["version"] != 1.0 || last.data["claim_expires"] != clock.Stamp(epoch.Add(time.Hour)) {
-		t.Errorf("the code of version 1 is %v", last.data)
-	}
+	wantSome(t, "the last code", posts[len(posts)-1].data, object{"version": 1, "claim_expires": clock.Stamp(epoch.Add(time.Hour))})
 }
 
 // TestALeapOfTheClockTakesNoClaimAlong checks that the only copy of a key is not removed
@@ -713,18 +651,12 @@ func TestALeapOfTheClockTakesNoClaimAlong(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m, b := newMount(t), newInbox(t)
-			m.claimHook(b, nil)
-			m.role(unkept())
-			m.key("acme", nil)
-			m.tell()
+			m, b, _ := claimMount(t, unkept())
 			m.passDelivering(61 * time.Minute)
 			code := b.code(t, 2)
 			m.delivered()
 			m.clock.Jump(26 * time.Hour)
-			if err := tick(m); err != nil {
-				t.Fatal(err)
-			}
+			noErr(t, tick(m))
 			m.clock.Jump(-26 * time.Hour)
 			m.wantCodes("VALID", text(t, m.write("claim", object{"code": code})[fieldAPIKey]))
 		})

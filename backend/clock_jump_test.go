@@ -3,6 +3,7 @@
 package backend
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -26,9 +27,7 @@ func TestAClockThatIsAheadForAMomentEndsNoOverlap(t *testing.T) {
 		"a claim code is redeemed": func(m *mount, _, _, code string) { m.write("claim", object{"code": code}) },
 		"a claim code is used twice": func(m *mount, _, _, code string) {
 			m.write("claim", object{"code": code})
-			if a := m.request(logical.UpdateOperation, "claim", object{"code": code}); a.status != badStatus {
-				m.t.Errorf("the second time it answers %s", a)
-			}
+			m.answers(badStatus, logical.UpdateOperation, "claim", object{"code": code})
 		},
 		"something is unusual": func(m *mount, _, _, _ string) {
 			m.engineNow().useEvents.found(&anomaly.Finding{Kind: anomaly.UnusualRate, KeyID: m.keyID("acme"), Version: 1})
@@ -37,9 +36,7 @@ func TestAClockThatIsAheadForAMomentEndsNoOverlap(t *testing.T) {
 		for _, ticks := range []int{0, 2} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				m := newMount(t)
-				m.role(object{"overlap_period": "24h"})
-				v1 := m.key("acme", nil)
+				m, v1 := acmeMount(t, object{"overlap_period": "24h"})
 				m.wantCodes("VALID", v1)
 				m.tell()
 				v2 := m.rotate("acme", nil)
@@ -47,9 +44,7 @@ func TestAClockThatIsAheadForAMomentEndsNoOverlap(t *testing.T) {
 				m.tell()
 				m.clock.Jump(jump)
 				for range ticks {
-					if err := m.engineNow().tick(t.Context()); err != nil {
-						t.Fatal(err)
-					}
+					noErr(t, m.engineNow().tick(t.Context()))
 				}
 				happens(m, v1, v2, code)
 				m.tell()
@@ -57,9 +52,7 @@ func TestAClockThatIsAheadForAMomentEndsNoOverlap(t *testing.T) {
 				m.wantCodes("VALID VALID", v1, v2)
 				for range 4 {
 					m.clock.Advance(time.Minute)
-					if err := m.engineNow().tick(t.Context()); err != nil {
-						t.Fatal(err)
-					}
+					noErr(t, m.engineNow().tick(t.Context()))
 					m.tell()
 				}
 				if late := toJSON(m.read("history/acme")); strings.Contains(late, "ended_version_use") {
@@ -88,9 +81,7 @@ func TestAnAlarmOutlastsASleepOfTheMachine(t *testing.T) {
 		{"24h", 48 * time.Hour, []int{0, 0, 0, 1, 1}},
 		{"30m", 50 * time.Minute, []int{0, 1, 1}},
 	} {
-		m := newMount(t)
-		m.role(object{"overlap_period": tt.overlap})
-		v1 := m.key("acme", nil)
+		m, v1 := acmeMount(t, object{"overlap_period": tt.overlap})
 		m.rotate("acme", nil)
 		m.tell()
 		m.clock.Jump(tt.asleep)
@@ -101,9 +92,7 @@ func TestAnAlarmOutlastsASleepOfTheMachine(t *testing.T) {
 				t.Errorf("%d minutes after a sleep of %s the history has %d alarms, want %d", minute, tt.asleep, got, want)
 			}
 			m.clock.Advance(time.Minute)
-			if err := m.engineNow().tick(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			noErr(t, m.engineNow().tick(t.Context()))
 		}
 	}
 }
@@ -113,9 +102,7 @@ func TestAnAlarmOutlastsASleepOfTheMachine(t *testing.T) {
 func TestAClockThatIsBehindForAMomentForgetsNoThief(t *testing.T) {
 	t.Parallel()
 	const jump = 48 * time.Hour
-	m := newMount(t)
-	m.role(nil)
-	leaked := m.key("acme", nil)
+	m, leaked := acmeMount(t, nil)
 	m.write("incidents/i", object{"tokens": []any{leaked}, "mode": "replace", "quiet_period": "1h"})
 	m.pass(2 * time.Hour)
 	m.wantCodes("COMPROMISED", leaked)
@@ -126,13 +113,9 @@ func TestAClockThatIsBehindForAMomentForgetsNoThief(t *testing.T) {
 	m.tell()
 	m.clock.Jump(jump)
 	m.pass(5 * time.Minute)
-	if got := itemsOf(t, m.read("incidents/i")); got["quiet"] != "waiting" || got["adopted"] != "passed" {
-		t.Errorf("minutes after the leaked key was used the checklist is %v", got)
-	}
+	m.wantItems("minutes after the leaked key was used", "i", map[string]string{"quiet": "waiting", "adopted": "passed"})
 	m.pass(time.Hour)
-	if got := itemsOf(t, m.read("incidents/i")); got["quiet"] != "passed" {
-		t.Errorf("an hour after the leaked key was used the checklist is %v", got)
-	}
+	m.wantItems("an hour after the leaked key was used", "i", map[string]string{"quiet": "passed"})
 }
 
 // TestTimesOfAWrongClockDoNotStay checks that nobody is listed as refused, and that no incident waits,
@@ -141,9 +124,7 @@ func TestTimesOfAWrongClockDoNotStay(t *testing.T) {
 	t.Parallel()
 	const jump = 400 * 24 * time.Hour
 	for _, stored := range []bool{false, true} {
-		m := newMount(t)
-		m.role(object{"scopes": "a:*"})
-		leaked := m.key("acme", nil)
+		m, leaked := acmeMount(t, object{"scopes": "a:*"})
 		m.write("incidents/i", object{"tokens": []any{leaked}, "mode": "replace", "quiet_period": "1h"})
 		token := text(t, m.read("static-creds/acme")[fieldAPIKey])
 		ask := func() {
@@ -156,9 +137,7 @@ func TestTimesOfAWrongClockDoNotStay(t *testing.T) {
 		m.wantCodes("COMPROMISED VALID", leaked, token)
 		ask()
 		if stored {
-			if err := m.engineNow().incidents.Sweep(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			noErr(t, m.engineNow().incidents.Sweep(t.Context()))
 		}
 		m.clock.Jump(-jump)
 		m.pass(2 * time.Minute)
@@ -170,12 +149,8 @@ func TestTimesOfAWrongClockDoNotStay(t *testing.T) {
 		}
 		m.engineTick()
 		m.pass(50 * time.Minute)
-		if got := itemsOf(t, m.read("incidents/i")); got["quiet"] != "waiting" {
-			t.Errorf("50 minutes after the clock was set back the checklist is %v", got)
-		}
+		m.wantItems("50 minutes after the clock was set back", "i", map[string]string{"quiet": "waiting"})
 		m.pass(12 * time.Minute)
-		if got := itemsOf(t, m.read("incidents/i")); got["quiet"] != "passed" {
-			t.Errorf("an hour after the clock was set back the checklist is %v, stored meanwhile: %t", got, stored)
-		}
+		m.wantItems(fmt.Sprint("an hour after the clock was set back, stored meanwhile: ", stored), "i", map[string]string{"quiet": "passed"})
 	}
 }

@@ -128,10 +128,7 @@ func TestRolesAreReadWithTheirNameAndScanPattern(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
 	m.role(object{"prefix": "tm_live", "secret_length": 40})
-	r := m.read("roles/r")
-	if r["name"] != "r" || r["scan_pattern"] != token.ScanPattern(token.Format{Prefix: "tm_live", SecretLength: 40}) {
-		t.Errorf("role is %v", r)
-	}
+	wantSome(t, "role", m.read("roles/r"), object{"name": "r", "scan_pattern": token.ScanPattern(token.Format{Prefix: "tm_live", SecretLength: 40})})
 	made := m.key("acme", nil)
 	if !strings.HasPrefix(made, "tm_live_") || len(made) != len("tm_live_")+12+1+40+6 {
 		t.Error("the token does not have the form that the role asks for")
@@ -143,10 +140,7 @@ func TestRotationPeriodGivesWayToAScheduleByNull(t *testing.T) {
 	m := newMount(t)
 	m.role(object{"rotation_period": "168h"})
 	m.patch("roles/r", object{"rotation_schedule": "0 4 * * 1", "rotation_window": "2h", "rotation_period": nil})
-	r := m.read("roles/r")
-	if number(t, r["rotation_period"]) != 0 || r["rotation_schedule"] != "0 4 * * 1" || number(t, r["rotation_window"]) != 7200 {
-		t.Errorf("role is %v", r)
-	}
+	wantSome(t, "role", m.read("roles/r"), object{"rotation_period": 0, "rotation_schedule": "0 4 * * 1", "rotation_window": 7200})
 	m.write("roles/r", object{"rotation_schedule": "", "rotation_window": 0, "rotation_period": "168h"})
 }
 
@@ -184,9 +178,7 @@ func TestKeysReadBackWhatWasWritten(t *testing.T) {
 		"next_vault_rotation": "2026-01-12T00:00:00Z", "created_by": "token-tester", "created_by_id": "entity-1",
 	}
 	m.wantFields("keys/acme", fresh, "versions", "state")
-	if number(t, made["version"]) != 1 || made["state"] != "active" || made["overlap_ends"] != nil {
-		t.Errorf("create answers %v", without(made, "api_key"))
-	}
+	wantSome(t, "create", made, object{"version": 1, "state": "active", "overlap_ends": nil})
 	values := object{"scopes": []any{"c/d", "a"}, "bound_cidrs": []any{"192.0.2.0/24", "::1"}, "custom_metadata": object{"owner": "x"}, "enabled": false}
 	m.write("keys/full", join2(values, object{"role": "r"}))
 	m.write("keys/acme", values)
@@ -231,9 +223,7 @@ func join2(a, b object) object {
 
 func TestUpdatesOfAKeyNeverShowIt(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	secret := m.key("acme", nil)
+	m, secret := acmeMount(t, nil)
 	for _, a := range []*answer{
 		m.request(logical.UpdateOperation, "keys/acme", object{"role": "r"}), m.request(logical.PatchOperation, "keys/acme", object{"enabled": true}),
 		m.request(logical.ReadOperation, "keys/acme", nil), m.request(logical.ReadOperation, "history/acme", nil), m.request(logical.DeleteOperation, "keys/acme", nil),
@@ -246,9 +236,7 @@ func TestUpdatesOfAKeyNeverShowIt(t *testing.T) {
 
 func TestVersionsInAKeysRead(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "rollback_window": "2h", "version_ttl": "720h"})
-	v1 := m.key("acme", nil)
+	m, v1 := acmeMount(t, object{"overlap_period": "1h", "rollback_window": "2h", "version_ttl": "720h"})
 	m.code(v1)
 	m.clock.Advance(time.Minute)
 	m.rotate("acme", object{"reason": "why not"})
@@ -269,13 +257,9 @@ func TestVersionsInAKeysRead(t *testing.T) {
 	for i, v := range want {
 		check(i, v)
 	}
-	if got := versions(t, m.read("keys/acme"))[2]["fingerprint"]; got != token.Sum(v1).Fingerprint() {
-		t.Errorf("the fingerprint is %v, want that of the digest", got)
-	}
+	wantSome(t, "the fingerprint", versions(t, m.read("keys/acme"))[2], object{"fingerprint": token.Sum(v1).Fingerprint()})
 	m.clock.Advance(2 * time.Hour) // the overlap is over, but nothing has recorded that
-	if got := versions(t, m.read("keys/acme"))[2]; got["state"] != "retired" || got["ended_time"] != "2026-01-05T01:01:00Z" {
-		t.Errorf("a version past its overlap reads %s", toJSON(got))
-	}
+	wantSome(t, "a version past its overlap", versions(t, m.read("keys/acme"))[2], object{"state": "retired", "ended_time": "2026-01-05T01:01:00Z"})
 	m.sweep()
 	want[2]["state"], want[2]["ended_time"], want[2]["restorable_until"], want[2]["reason"] = "retired", "2026-01-05T01:01:00Z", "2026-01-05T03:01:00Z", "overlap over"
 	check(2, want[2])
@@ -283,19 +267,14 @@ func TestVersionsInAKeysRead(t *testing.T) {
 
 func TestHistoryTellsWhoWhenAndWhy(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"overlap_period": "1h"})
 	m.display = "token-alice"
 	m.clock.Advance(time.Minute)
 	m.rotate("acme", object{"reason": "a laptop was lost"})
 	m.clock.Advance(61 * time.Minute)
 	m.sweep()
-	h := m.read("history/acme")
-	transitions, _ := h["transitions"].([]any)
 	var got []string
-	for _, x := range transitions {
-		e := aMap(t, x)
+	for _, e := range m.transitions("acme") {
 		got = append(got, fmt.Sprintf("%v %v %v %v %v", e["time"], e["type"], e["version"], e["actor"], e["reason"]))
 	}
 	want := []string{
@@ -314,7 +293,7 @@ func TestHistoryTellsWhoWhenAndWhy(t *testing.T) {
 	for i := range 120 {
 		m.write("keys/acme", object{"custom_metadata": object{"n": fmt.Sprint(i)}})
 	}
-	if transitions, _ := m.read("history/acme")["transitions"].([]any); len(transitions) != 100 {
+	if transitions := m.transitions("acme"); len(transitions) != 100 {
 		t.Errorf("history has %d transitions, want the last 100", len(transitions))
 	}
 }
@@ -355,9 +334,7 @@ func TestDeletingAKeyLeavesNothingButEvidence(t *testing.T) {
 
 func TestACompromisedVersionOutlivesItsKey(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	v1 := m.key("acme", nil)
+	m, v1 := acmeMount(t, object{"overlap_period": "1h"})
 	v2 := m.rotate("acme", nil)
 	m.write("keys/brought", object{"role": "r", "import_key": "legacy-token-0123456789"})
 	m.write("revoke/acme", object{"version": 1, "compromised": true})
@@ -453,9 +430,7 @@ func TestAnImportCanBeRepeatedForEver(t *testing.T) {
 		key["custom_metadata"] = object{"n": "2"}
 		m.write("keys/a", key)
 		batch := m.write("import", object{"batch_input": []any{object{"name": "a", "role": "r", "import_key": "legacy-token-0123456789"}}})
-		if number(t, batch["imported"]) != 1 {
-			t.Errorf("repeating the import answers %v", batch)
-		}
+		wantSome(t, "repeating the import", batch, object{"imported": 1})
 		m = m.reopen()
 	}
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, "keys/a", object{"role": "r", "import_key": "another-token-0123456789"}, "not made with this token")
@@ -471,9 +446,7 @@ func TestHistoryTellsPeopleApart(t *testing.T) {
 	m.key("acme", nil)
 	m.entity = "entity-bob"
 	m.write("roles/r/rotate", nil)
-	if err := m.opened().bulk.Run(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, m.opened().bulk.Run(t.Context()))
 	m.entity, m.accessor = "", "accessor-ci"
 	m.patch("keys/acme", object{"enabled": false})
 	m = m.reopen()
@@ -484,9 +457,7 @@ func TestHistoryTellsPeopleApart(t *testing.T) {
 		"key.created": {"oidc", "entity-ann", nil}, "version.retiring": {"oidc", "entity-bob", nil},
 		"key.updated": {"oidc", nil, "accessor-ci"}, "version.retired": {"periodic", nil, nil},
 	}
-	transitions, _ := m.read("history/acme")["transitions"].([]any)
-	for _, item := range transitions {
-		e, _ := item.(object)
+	for _, e := range m.transitions("acme") {
 		got := who{e["actor"], e["entity_id"], e["accessor"]}
 		if w, asked := want[text(t, e["type"])]; asked && got != w {
 			t.Errorf("%s was by %v, want %v", e["type"], got, w)

@@ -3,6 +3,7 @@
 package backend
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"strings"
@@ -17,13 +18,8 @@ import (
 // threeAccepted returns the tokens of a key whose versions 1, 2 and 3 are all accepted.
 func threeAccepted(m *mount, key object) (tokens []string) {
 	m.t.Helper()
-	if key == nil {
-		tokens = append(tokens, m.key("acme", nil))
-	} else {
-		m.write("keys/acme", key)
-		tokens = append(tokens, text(m.t, key[fieldImportKey]))
-	}
-	tokens = append(tokens, m.rotate("acme", nil), m.rotate("acme", nil))
+	first := cmp.Or(m.key("acme", key), shownText(key[fieldImportKey]))
+	tokens = []string{first, m.rotate("acme", nil), m.rotate("acme", nil)}
 	m.wantCodes("VALID VALID VALID", tokens...)
 	return tokens
 }
@@ -42,15 +38,11 @@ func TestARequestForNoOverlapLeavesTheNewVersionAlone(t *testing.T) {
 			m.role(object{"overlap_period": "24h", "max_accepted_versions": 2})
 			ask := object{"overlap_period": "0", "request_id": "leak-7"}
 			a := m.write("rotate/acme", ask)
-			if !same(a["retired"], []any{1, 2, 3}) || a["overlap_ends"] != nil {
-				t.Errorf("rotate answers %v", without(a, "api_key"))
-			}
+			wantSome(t, "rotate", a, object{"retired": []any{1, 2, 3}, "overlap_ends": nil})
 			m.wantCodes("RETIRED RETIRED RETIRED VALID", append(tokens, text(t, a["api_key"]))...)
 			m = m.reopen()
 			m.write("extend/acme", object{"version": 2, "overlap_period": "1h"})
-			if again := m.write("rotate/acme", ask); !same(again["retired"], a["retired"]) || !same(again["version"], a["version"]) {
-				t.Errorf("repeated it answers %v", without(again, "api_key"))
-			}
+			wantSome(t, "repeated", m.write("rotate/acme", ask), object{"retired": a["retired"], "version": a["version"]})
 			m.wantStates("acme", "retired retiring retired active")
 		})
 	}
@@ -86,14 +78,10 @@ func TestNoOverlapAfterADelay(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(object{"overlap_period": "24h"})
-			v1 := m.key("acme", nil)
+			m, v1 := acmeMount(t, object{"overlap_period": "24h"})
 			m.rotate("acme", nil)
 			a := m.write("rotate/acme", object{"overlap_period": 0, "activation_delay": "30m"})
-			if a["retired"] != nil || a["state"] != "pending" {
-				t.Errorf("rotate answers %v", without(a, "api_key"))
-			}
+			wantSome(t, "rotate", a, object{"retired": nil, "state": "pending"})
 			m.wantCodes("VALID", v1)
 			m = m.reopen()
 			promote(m)
@@ -117,9 +105,7 @@ func TestNoOverlapEndsAPendingVersionToo(t *testing.T) {
 	answer := m.request(logical.UpdateOperation, "rotate/acme", object{"overlap_period": 0})
 	m.wantWarning(answer, "version 1 is refused from now on")
 	a := answer.data
-	if !same(a["retired"], []any{1, 2}) || a["state"] != "active" || number(t, a["version"]) != 3 {
-		t.Errorf("rotate answers %v", without(a, "api_key"))
-	}
+	wantSome(t, "rotate", a, object{"retired": []any{1, 2}, "state": "active", "version": 3})
 	m.wantCodes("RETIRED RETIRED VALID", old[0], old[1], text(t, a["api_key"]))
 	if v := versions(t, m.read("keys/acme"))[1]; v["promote_time"] != nil || !strings.Contains(text(t, v["reason"]), "version 3") {
 		t.Errorf("the version that was pending reads %v", v)
@@ -128,9 +114,7 @@ func TestNoOverlapEndsAPendingVersionToo(t *testing.T) {
 	m.remove("keys/acme")
 	m.wantWarning(m.request(logical.UpdateOperation, "roles/r/rotate", object{"overlap_period": 0}), "the former versions are refused from now on")
 	m.tick()
-	if job := m.read("roles/r/rotate"); number(t, job["rotated"]) != 1 || number(t, job["retired"]) != 2 || number(t, job["failed"]) != 0 {
-		t.Errorf("the rotation of the role is %v", job)
-	}
+	wantSome(t, "the rotation of the role", m.read("roles/r/rotate"), object{"rotated": 1, "retired": 2, "failed": 0})
 	m.wantCodes("RETIRED RETIRED", old[2:]...)
 	m.wantStates("globex", "retired retired active")
 	m.pass(time.Hour)
@@ -148,9 +132,7 @@ func TestALeasedKeyIsRotatedWithoutOverlap(t *testing.T) {
 	m.wantCodes("VALID VALID", v1, v2)
 	a := m.request(logical.UpdateOperation, "rotate-leased/"+id, object{"overlap_period": 0})
 	v3, _, _ := m.leased(a)
-	if !same(a.data["retired"], []any{1, 2}) {
-		t.Errorf("rotate-leased answers %v", without(a.data, "api_key"))
-	}
+	wantSome(t, "rotate-leased", a.data, object{"retired": []any{1, 2}})
 	m.wantCodes("RETIRED RETIRED VALID", v1, v2, v3)
 }
 
@@ -181,19 +163,13 @@ func TestARoleIsRotatedWithoutOverlap(t *testing.T) {
 		faulty.Heal()
 		m = m.reopen()
 		m.still()
-		if err := m.engineNow().bulk.Run(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		noErr(t, m.engineNow().bulk.Run(t.Context()))
 		for i := range keys {
 			m.wantStates(fmt.Sprintf("k%02d", i), "retired retired active")
 		}
 		job := m.read("roles/r/rotate")
-		if number(t, job["rotated"]) != keys || number(t, job["retired"]) != 2*keys || number(t, job["failed"]) != 1 {
-			t.Errorf("cut off at %d the job is %v", at, job)
-		}
-		if f := toJSON(job["failures"]); !same(aMap(t, list(t, job["failures"])[0])["key"], "dormant") {
-			t.Errorf("its failures are %s", f)
-		}
+		wantSome(t, fmt.Sprint("cut off at ", at), job, object{"rotated": keys, "retired": 2 * keys, "failed": 1})
+		wantSome(t, "its failure", aMap(t, list(t, job["failures"])[0]), object{"key": "dormant"})
 	}
 }
 
@@ -213,9 +189,7 @@ func TestARoleIsMovedInWaves(t *testing.T) {
 	}
 	m.write("roles/r/rotate", object{"keys": "a,b,a"})
 	m.tick()
-	if job := m.read("roles/r/rotate"); number(t, job["rotated"]) != 2 || number(t, job["percent"]) != 100 {
-		t.Errorf("the job is %v", job)
-	}
+	wantSome(t, "the job", m.read("roles/r/rotate"), object{"rotated": 2, "percent": 100})
 	for name, want := range map[string]string{"a": "retiring active", "b": "retiring active", "c": "active"} {
 		m.wantStates(name, want)
 	}

@@ -5,8 +5,6 @@ package backend
 import (
 	"testing"
 	"time"
-
-	"github.com/hashicorp/vault/sdk/logical"
 )
 
 // TestADamagedPageOfUseHoldsNoTransitionUp checks that keys rotate and old versions end
@@ -18,14 +16,10 @@ func TestADamagedPageOfUseHoldsNoTransitionUp(t *testing.T) {
 	m.wantCodes("VALID", m.key("acme", nil))
 	m.flush()
 	for _, page := range m.memory.Paths("usage/") {
-		if err := m.storage.Put(t.Context(), &logical.StorageEntry{Key: page, Value: []byte("{")}); err != nil {
-			t.Fatal(err)
-		}
+		m.putRaw(page, "{")
 	}
 	m = m.reopen()
-	if row := m.inventoryOf(object{"use": true})["acme"]; row["last_used_time"] != nil || row["use_unread"] != true {
-		t.Errorf("the inventory says of the use %v", row)
-	}
+	wantSome(t, "the inventory says of the use", m.inventoryOf(object{"use": true})["acme"], object{"last_used_time": nil, "use_unread": true})
 	m.pass(3 * time.Hour)
 	m.wantStates("acme", "retired retired retiring active") // three rotations, the last just now
 }

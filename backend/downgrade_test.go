@@ -74,9 +74,7 @@ func TestAMountGoesBackAndReturns(t *testing.T) {
 		t.Skip("SKIP: -short leaves out what compiles released versions")
 	}
 	page, err := os.ReadFile("../docs/how-to/install-production.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## Downgrade\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	var said []string
@@ -91,9 +89,7 @@ func TestAMountGoesBackAndReturns(t *testing.T) {
 			older := compileOlder(t, commit)
 			state := stateOfToday(t)
 			w := state.open(t, nil)
-			if err := w.initialize(); err != nil {
-				t.Fatal(err)
-			}
+			noErr(t, w.initialize())
 			steps, probes := w.prepareDowngrade()
 			incidents := map[string]any{}
 			for _, id := range w.list("incidents/", nil) {
@@ -251,29 +247,20 @@ func (w *cutWorld) workedOn(older string, steps []olderStep) (*cutWorld, []older
 	}
 	file := filepath.Join(t.TempDir(), "work.json")
 	data, err := json.Marshal(out)
-	if err == nil {
-		err = os.WriteFile(file, data, 0o600)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, err)
+	noErr(t, os.WriteFile(file, data, 0o600))
 	command := exec.CommandContext(t.Context(), older, "-test.run=^TestWork$")
 	command.Env = append(os.Environ(), "OLDER_WORK="+file)
 	if text, err := command.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}
 	back := work{}
-	if data, err = os.ReadFile(filepath.Clean(file)); err == nil {
-		err = json.Unmarshal(data, &back)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	data, err = os.ReadFile(filepath.Clean(file))
+	noErr(t, err)
+	noErr(t, json.Unmarshal(data, &back))
 	next := back.open(t, nil)
 	maps.Copy(next.secrets, w.secrets)
-	if err := next.initialize(); err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, next.initialize())
 	next.settled()
 	return next, back.Steps
 }
@@ -291,9 +278,7 @@ func compileOlder(t *testing.T, commit string) string {
 		}
 	}
 	here, err := os.Getwd()
-	if err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, err)
 	if exec.CommandContext(t.Context(), "git", "cat-file", "-e", commit+":backend").Run() != nil {
 		t.Skipf("SKIP: this checkout does not have the commit %s: fetch the whole history", commit)
 	}
@@ -304,9 +289,7 @@ func compileOlder(t *testing.T, commit string) string {
 		err = errors.Join(err, os.Remove(test))
 	}
 	program, readErr := os.ReadFile("testdata/older/work_test.go")
-	if err := errors.Join(err, readErr, os.WriteFile(filepath.Join(folder, "backend/work_test.go"), program, 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, errors.Join(err, readErr, os.WriteFile(filepath.Join(folder, "backend/work_test.go"), program, 0o600)))
 	run("go", "test", "-c", "-trimpath", "-vet=off", "-ldflags=-w", "-o", "older.test", "./backend")
 	return filepath.Join(folder, "older.test")
 }

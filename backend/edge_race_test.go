@@ -4,6 +4,7 @@ package backend
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -13,7 +14,6 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
@@ -42,9 +42,7 @@ func TestARecordFromBeforeARevocationHasALowerSeq(t *testing.T) {
 }
 
 func raceOnce(t *testing.T, cached bool, moment, stopped string) {
-	memory := storetest.NewMemory()
-	faulty := storetest.NewFaulty(memory)
-	m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
+	m, faulty := faultyMount(t)
 	m.role(nil)
 	secret := m.key("acme", nil)
 	id := m.keyID("acme")
@@ -152,13 +150,11 @@ func TestLookupsBesideRevocations(t *testing.T) {
 func TestARevocationThatFailedAndTookEffectReachesVerifiers(t *testing.T) {
 	t.Parallel()
 	for _, late := range []time.Duration{0, 300 * time.Millisecond, 5 * time.Second, 29 * time.Second} {
-		memory := storetest.NewMemory()
-		faulty := storetest.NewFaulty(memory)
-		m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
+		m, faulty := faultyMount(t)
 		m.role(nil)
 		secret := m.key("acme", nil)
 		id := m.keyID("acme")
-		faulty.Inject(storetest.Fault{At: 1, Late: true, Only: func(op storetest.Op) bool { return op.Kind == storetest.Put && strings.HasPrefix(op.Path, "key/") }})
+		faulty.Inject(storetest.Fault{At: 1, Late: true, Only: puts("key/")})
 		if a := m.request(logical.UpdateOperation, "revoke/acme", object{"version": 1, "force": true}); a.status < 500 {
 			t.Fatalf("the revocation did not fail: %s", a)
 		}
@@ -180,9 +176,7 @@ func TestARevocationThatFailedAndTookEffectReachesVerifiers(t *testing.T) {
 			}
 		}
 		follow(late)
-		if err := faulty.Release(); err != nil {
-			t.Fatal(err)
-		}
+		noErr(t, faulty.Release())
 		follow(late + 2*time.Second)
 		if accepts(held.record(id), m.clock.Now(), secret) {
 			t.Errorf("it took effect after %s, and %s later a verifier that follows does not know", late, late+2*time.Second)
@@ -200,9 +194,7 @@ func TestARevocationThatFailedAndTookEffectReachesVerifiers(t *testing.T) {
 // were reduced.
 func TestARoleThatFailedAndTookEffectReachesVerifiers(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	faulty := storetest.NewFaulty(memory)
-	m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
+	m, faulty := faultyMount(t)
 	m.role(object{"scopes": "a,b"})
 	m.key("acme", nil)
 	faulty.Inject(storetest.Fault{At: 1, Late: true, Only: func(op storetest.Op) bool { return op.Kind == storetest.Put && op.Path == "role/r" }})
@@ -212,9 +204,7 @@ func TestARoleThatFailedAndTookEffectReachesVerifiers(t *testing.T) {
 	faulty.Heal()
 	at := m.since(m.sync("", 0, nil))
 	m.clock.Advance(2 * time.Second)
-	if err := faulty.Release(); err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, faulty.Release())
 	told := false
 	for range 10 {
 		m.clock.Advance(time.Second)
@@ -250,14 +240,9 @@ func TestEventsThatAreCopiedAreNotTold(t *testing.T) {
 
 func TestPromoteWarnsOfVerifiersThatLag(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"activation_delay": "1h", "overlap_period": "1h"})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"activation_delay": "1h", "overlap_period": "1h"})
 	promote := func() string {
-		a := m.request(logical.UpdateOperation, "promote/acme", nil)
-		if a.status >= 300 {
-			t.Fatalf("promote: %s", a)
-		}
+		a := m.answers(http.StatusOK, logical.UpdateOperation, "promote/acme", nil)
 		return strings.Join(a.warnings, " ")
 	}
 	again := func() {
@@ -280,12 +265,7 @@ func TestPromoteWarnsOfVerifiersThatLag(t *testing.T) {
 	for i := range 7 {
 		m.sync("", 0, object{"verifier": fmt.Sprint("us-", i)})
 	}
-	lag := promote()
-	for _, word := range []string{"8 of 8", "version 4", "eu-1", "and 3 more"} {
-		if !strings.Contains(lag, word) {
-			t.Errorf("with eight that lag the warning is %q, want %q in it", lag, word)
-		}
-	}
+	wantSaid(t, "with eight that lag", promote(), "8 of 8", "version 4", "eu-1", "and 3 more")
 	again()
 	m.clock.Advance(2 * time.Minute)
 	if w := promote(); w != "" {

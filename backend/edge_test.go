@@ -53,21 +53,14 @@ func (f *found) record(id string) *record.Record {
 func into(t tester, data object, v any) {
 	t.Helper()
 	text, err := json.Marshal(data)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := json.Unmarshal(text, v); err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, err)
+	noErr(t, json.Unmarshal(text, v))
 }
 
 // sync makes the request as the CLI does, with texts as values.
 func (m *mount) sync(epoch string, seq uint64, more object) synced {
 	m.t.Helper()
-	data := object{"epoch": epoch, "seq": fmt.Sprint(seq)}
-	for name, value := range more {
-		data[name] = value
-	}
+	data := join2(object{"epoch": epoch, "seq": fmt.Sprint(seq)}, more)
 	var s synced
 	into(m.t, m.ok(logical.ReadOperation, "sync", data), &s)
 	return s
@@ -148,9 +141,7 @@ func TestSyncTellsEveryChangeOnceItIsAnswered(t *testing.T) {
 
 func TestSyncReadsNoStorage(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
+	m, counting := countedMount(t)
 	m.role(nil)
 	m.key("acme", nil)
 	m.sync("", 0, nil)
@@ -297,9 +288,7 @@ func TestWhatIsAskedOfMemoryReadsNothing(t *testing.T) {
 	m.key("brought", object{fieldImportKey: legacy})
 	nobodys := token.Sum("nobody's token 0000").Hex()
 	stranger, err := token.Parse(m.guess())
-	if err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, err)
 	f := m.lookup(object{"in_memory": []any{m.keyID("made"), stranger.KeyID, token.Sum(legacy).Hex(), nobodys}})
 	if len(f.Records) != 2 || f.record(m.keyID("made")) == nil || f.record(m.keyID("brought")).Find(token.Sum(legacy)) == nil {
 		t.Errorf("the keys made a moment ago: %+v", f)
@@ -336,9 +325,7 @@ func TestOfADeletedKeyOnlyWhatIsCompromisedIsTold(t *testing.T) {
 
 func TestLookupOfCachedKeysReadsNothing(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
+	m, counting := countedMount(t)
 	m.role(nil)
 	var ids []string
 	for i := range 990 {
@@ -369,9 +356,7 @@ func TestLookupOfCachedKeysReadsNothing(t *testing.T) {
 // as found nor as missing.
 func TestLookupMissesAreLimitedPerCaller(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	m.key("brought", object{fieldImportKey: "legacy-token-0123456789"})
 	acme := m.keyID("acme")
 	m = m.reopen() // nothing is cached
@@ -486,9 +471,7 @@ func TestSyncThatCannotBe(t *testing.T) {
 // every key, whatever their size is and whatever happens between them.
 func TestAFirstFillFindsEveryKeyMadeHere(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
+	m, counting := countedMount(t)
 	want := map[string]bool{}
 	for r := range 5 {
 		m.write(fmt.Sprint("roles/role", r), object{"overlap_period": "1h"})
@@ -563,9 +546,7 @@ func TestAFirstFillFindsEveryKeyMadeHere(t *testing.T) {
 // failed.
 func TestALookupIsWholeOrAnError(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	faulty := storetest.NewFaulty(memory)
-	m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
+	m, faulty := faultyMount(t)
 	m.role(nil)
 	m.key("acme", nil)
 	m.key("brought", object{fieldImportKey: "legacy-token-0123456789"})
@@ -600,14 +581,10 @@ func TestALookupIsWholeOrAnError(t *testing.T) {
 // neither as found nor as missing, and that the others are found.
 func TestADamagedKeyLeavesTheOthersAlone(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	m.key("damaged", nil)
 	acme, damaged := m.keyID("acme"), m.keyID("damaged")
-	if err := m.memory.Put(t.Context(), &logical.StorageEntry{Key: "key/" + damaged, Value: []byte("{")}); err != nil {
-		t.Fatal(err)
-	}
+	m.damage("damaged", "{")
 	m = m.reopen()
 	if f := m.lookupIDs(acme, damaged); len(f.Records) != 1 || len(f.Missing) != 0 {
 		t.Errorf("%+v", f)
@@ -677,9 +654,7 @@ func TestACacheThatReportsNothingDelaysRetirement(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(object{"overlap_period": "24h", "drain_quiet_period": "5m"})
-			m.key("acme", nil)
+			m, _ := acmeMount(t, object{"overlap_period": "24h", "drain_quiet_period": "5m"})
 			m.rotate("acme", nil)
 			c.ask(m)
 			m.clock.Advance(5 * time.Minute)

@@ -24,10 +24,7 @@ type process struct {
 // poll asks sync as the process does, and follows what it is told.
 func (p *process) poll(m *mount, more object) {
 	m.t.Helper()
-	data := object{"verifier": p.name, "boot": p.boot, "max_stale": "10m"}
-	for name, value := range more {
-		data[name] = value
-	}
+	data := join2(object{"verifier": p.name, "boot": p.boot, "max_stale": "10m"}, more)
 	p.at = m.sync(p.at.Epoch, p.at.Seq, data)
 }
 
@@ -39,9 +36,7 @@ func TestAnIncidentWaitsForEachProcess(t *testing.T) {
 	for name, stops := range map[string]bool{"cut off": false, "stopped": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(nil)
-			leaked := m.key("acme", nil)
+			m, leaked := acmeMount(t, nil)
 			one, other := &process{name: "vm", boot: "1"}, &process{name: "vm", boot: "2"}
 			for range 2 {
 				one.poll(m, nil)
@@ -54,20 +49,15 @@ func TestAnIncidentWaitsForEachProcess(t *testing.T) {
 				other.poll(m, object{"stopped": true})
 			}
 			m.write("incidents/i", object{"mode": "replace", "tokens": leaked, "reason": "found"})
-			edge := func() string { return itemsOf(t, m.read("incidents/i"))["edge"] }
 			one.poll(m, nil)
 			one.poll(m, nil)
-			if got := edge(); got != map[bool]string{false: "waiting", true: "passed"}[stops] {
-				t.Errorf("with the other process %s, the item is %s: %s", name, got, evidenceOfItem(t, m.read("incidents/i"), "edge"))
-			}
+			m.wantItems("with the other process "+name, "i", map[string]string{"edge": map[bool]string{false: "waiting", true: "passed"}[stops]})
 			if got := m.list("verifiers/", nil); stops && !slices.Equal(got, []string{"vm"}) {
 				t.Errorf("after one has signed off, the verifiers are %v", got)
 			}
 			m.clock.Advance(10 * time.Minute)
 			one.poll(m, nil)
-			if got := edge(); got != "passed" {
-				t.Errorf("after the max_stale of the other process is over, the item is %s", got)
-			}
+			m.wantItems("after the max_stale of the other process", "i", map[string]string{"edge": "passed"})
 			if got := m.list("verifiers/", nil); !slices.Equal(got, []string{"vm"}) {
 				t.Errorf("after that, the verifiers are %v", got)
 			}
@@ -79,9 +69,7 @@ func TestAnIncidentWaitsForEachProcess(t *testing.T) {
 // from its first answer on, for one write. It is shown as not heard from.
 func TestANewVerifierSurvivesACrash(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
+	m, counting := countedMount(t)
 	m.role(nil)
 	leaked := m.key("acme", nil)
 	gateway := &process{name: "gw", boot: "1"}
@@ -93,30 +81,22 @@ func TestANewVerifierSurvivesACrash(t *testing.T) {
 	if puts := counting.Total().Put; puts != 1 {
 		t.Errorf("the start of a verifier costs %d writes", puts)
 	}
-	m = newMountOn(t, memory, counting, m.clock) // the first process did not stop in order
+	m = newMountOn(t, m.memory, counting, m.clock) // the first process did not stop in order
 	m.secret(leaked)
 	m.clock.Advance(time.Minute)
 	read := m.read("verifiers/gw")
-	if read["heard_since_start"] != false || read["live"] != false || read["accepts_until"] != clock.Stamp(epoch.Add(10*time.Minute)) {
-		t.Errorf("it is shown as %v", read)
-	}
+	wantSome(t, "it", read, object{"heard_since_start": false, "live": false, "accepts_until": clock.Stamp(epoch.Add(10 * time.Minute))})
 	m.write("incidents/i", object{"mode": "replace", "tokens": leaked, "reason": "found"})
-	if got := evidenceOfItem(t, m.read("incidents/i"), "edge"); !strings.Contains(got, "gw until") {
-		t.Errorf("the incident does not wait for it: %s", got)
-	}
+	wantSaid(t, "the incident does not wait for", evidenceOfItem(t, m.read("incidents/i"), "edge"), "gw until")
 	gateway.poll(m, nil)
-	if read := m.read("verifiers/gw"); read["heard_since_start"] != true || read["live"] != true {
-		t.Errorf("after it has asked, it is shown as %v", read)
-	}
+	wantSome(t, "after it has asked,", m.read("verifiers/gw"), object{"heard_since_start": true, "live": true})
 }
 
 // TestAVerifierIsAnsweredIfItCannotBeStored checks that a gateway can start while storage accepts
 // no writes.
 func TestAVerifierIsAnsweredIfItCannotBeStored(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	faulty := storetest.NewFaulty(memory)
-	m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
+	m, faulty := faultyMount(t)
 	faulty.Inject(storetest.Fault{At: 1})
 	a := m.request(logical.ReadOperation, "sync", object{"verifier": "gw", "boot": "1"})
 	if failed := faulty.Failed(); a.status != http.StatusOK || failed == 0 {
@@ -124,7 +104,7 @@ func TestAVerifierIsAnsweredIfItCannotBeStored(t *testing.T) {
 	}
 	faulty.Heal()
 	m.flush()
-	if m = newMountOn(t, memory, faulty, m.clock); !slices.Equal(m.list("verifiers/", nil), []string{"gw"}) {
+	if m = newMountOn(t, m.memory, faulty, m.clock); !slices.Equal(m.list("verifiers/", nil), []string{"gw"}) {
 		t.Error("the next flush does not store it")
 	}
 }
@@ -133,18 +113,14 @@ func TestAVerifierIsAnsweredIfItCannotBeStored(t *testing.T) {
 // under which sources it reports.
 func TestAVerifierShowsWhatItMeets(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	gateway := &process{name: "us-1", boot: "1"}
 	gateway.poll(m, nil)
 	gateway.poll(m, object{"unknown_keys": 900})
 	m.clock.Advance(time.Hour)
 	gateway.poll(m, object{"unknown_keys": 900})
 	read := m.read("verifiers/us-1")
-	if number(t, read["unknown_keys"]) != 900 || number(t, read["accepted"]) != 0 || read["last_unknown_time"] != clock.Stamp(epoch) {
-		t.Errorf("a verifier that meets only unknown keys is shown as %v", read)
-	}
+	wantSome(t, "a verifier that meets only unknown keys", read, object{"unknown_keys": 900, "accepted": 0, "last_unknown_time": clock.Stamp(epoch)})
 	for i, source := range []string{"us", "eu", "us"} {
 		m.write("usage", object{"verifier": "us-1", "boot": "1", "sequence": i + 1, "entries": []any{
 			object{fieldKeyID: m.keyID("acme"), fieldVersion: 1, fieldSource: source, "count": 1}}})

@@ -20,9 +20,7 @@ func TestAClockThatIsAheadAtTheStartDeletesNoEvidenceInSecret(t *testing.T) {
 	}{"for some minutes": {50 * time.Minute, true}, "for hours": {5 * time.Hour, false}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(nil)
-			m.key("acme", nil)
+			m, _ := acmeMount(t, nil)
 			for range 2 {
 				m.rotate("acme", object{"overlap_period": 0})
 				m.clock.Advance(2 * time.Hour)
@@ -32,9 +30,7 @@ func TestAClockThatIsAheadAtTheStartDeletesNoEvidenceInSecret(t *testing.T) {
 			tick := func() {
 				t.Helper()
 				m.clock.Advance(10 * time.Minute)
-				if err := m.engineNow().tick(t.Context()); err != nil {
-					t.Fatal(err)
-				}
+				noErr(t, m.engineNow().tick(t.Context()))
 			}
 			tick()
 			m.clock.Jump(ahead)

@@ -6,25 +6,15 @@ import (
 	"fmt"
 	"testing"
 	"time"
-
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
 // TestEvidenceCostsLittle checks what evidence costs: one write for each commit that ends
 // versions, one deletion later, and one page for many lines. Other commits cost nothing.
 func TestEvidenceCostsLittle(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
+	m, counting := countedMount(t)
 	m.role(object{"overlap_period": "1h"})
-	tend := func() {
-		t.Helper()
-		if err := m.engineNow().evidence.Tick(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
+	tend := func() { noErr(t, m.engineNow().evidence.Tick(t.Context())) }
 	costs := func(what, ended, pages string) {
 		t.Helper()
 		if e, p := counting.Under("ended/").String(), counting.Under("evidence/").String(); e != ended || p != pages {

@@ -19,10 +19,7 @@ import (
 // evidence reads all pages of evidence, and the time since which it is complete.
 func (m *mount) evidence(data object) (lines []object, since time.Time) {
 	m.t.Helper()
-	data = maps.Clone(data)
-	if data == nil {
-		data = object{}
-	}
+	data = join2(object{}, data)
 	for range 10_000 {
 		a := m.ok(logical.ReadOperation, "evidence", data)
 		for _, v := range list(m.t, a["versions"]) {
@@ -51,9 +48,7 @@ func (m *mount) ends(data object) string {
 
 func TestEvidenceTellsHowVersionsEnded(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "rollback_window": "2h"})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"overlap_period": "1h", "rollback_window": "2h"})
 	m.key("globex", nil)
 	m.display = "token-ci"
 	m.clock.Advance(10 * time.Minute)
@@ -171,9 +166,7 @@ func TestEvidenceHasTheLastAcceptedHour(t *testing.T) {
 
 func TestEvidenceIsCutByTimeAndPage(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	for range 60 {
 		m.clock.Advance(time.Hour)
 		m.rotate("acme", object{"overlap_period": 0})
@@ -203,9 +196,7 @@ func TestEvidenceIsCutByTimeAndPage(t *testing.T) {
 
 func TestEvidenceIsKeptForItsRetention(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	has := func(want string, since time.Time) {
 		t.Helper()
 		lines, complete := m.evidence(nil)
@@ -361,9 +352,7 @@ func TestEvidenceNamesWhoEndedALeakedVersion(t *testing.T) {
 		"deleted after its end":   {false, 10*time.Minute + time.Second, byTime},
 		"deleted before that end": {false, 5 * time.Minute, "acme/1 compromised 00:05:00 by token-other: <nil>; incident i: found"},
 	} {
-		m := newMount(t)
-		m.role(object{"retrievable": tt.retrievable})
-		m.key("acme", nil)
+		m, _ := acmeMount(t, object{"retrievable": tt.retrievable})
 		m.write("incidents/i", object{"keys": "acme", "mode": "rotate", "overlap_period": "10m", fieldReason: "found"})
 		if m.display = "token-other"; tt.deleted > 0 {
 			m.clock.Advance(tt.deleted)

@@ -130,9 +130,7 @@ func TestAProcessThatIsSupersededEndsItsWork(t *testing.T) {
 	first, second, tokens := twoLeaders(t)
 	e := first.engineNow()
 	first.clock.Advance(fence.Fresh)
-	if a := first.request(logical.UpdateOperation, "verify", object{"api_key": tokens[0]}); a.status != http.StatusServiceUnavailable {
-		t.Fatal(a)
-	}
+	first.answers(http.StatusServiceUnavailable, logical.UpdateOperation, "verify", object{"api_key": tokens[0]})
 	eventually(t, "standing down", func() bool { return e.store.CachedKey(second.keyID("acme")) == nil })
 	before := second.snapshot()
 	if err := first.PeriodicFunc(t.Context(), &logical.Request{Storage: first.storage}); err != nil {
@@ -168,9 +166,7 @@ func TestAFailingStorageStopsNoCachedKey(t *testing.T) {
 
 func TestAStartTakesChargeAndTheFirstTickTidies(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	acme := m.key("acme", nil)
+	m, acme := acmeMount(t, nil)
 	for n := range 3 {
 		m = m.reopen()
 		if got := m.memory.Paths("charge/"); len(got) != n+2 {
@@ -189,9 +185,7 @@ func TestAStartTakesChargeAndTheFirstTickTidies(t *testing.T) {
 // that it is in charge. It does so later.
 func TestAStartThatCannotTakeChargeWorks(t *testing.T) {
 	t.Parallel()
-	base := newMount(t)
-	base.role(nil)
-	acme := base.key("acme", nil)
+	base, acme := acmeMount(t, nil)
 	base.Cleanup(t.Context())
 	for _, kind := range []storetest.Kind{storetest.List, storetest.Put} {
 		for _, applied := range []bool{false, true} {
@@ -217,9 +211,7 @@ func TestAStartThatCannotTakeChargeWorks(t *testing.T) {
 // point, the next one is in charge.
 func TestACrashOfAStartLeavesNoFence(t *testing.T) {
 	t.Parallel()
-	base := newMount(t)
-	base.role(nil)
-	acme := base.key("acme", nil)
+	base, acme := acmeMount(t, nil)
 	base.Cleanup(t.Context())
 	last := 0
 	for fault := range storetest.AtEach(storetest.Crashes...) {
@@ -255,17 +247,13 @@ func TestAProcessThatMayNotWriteAnswersNothing(t *testing.T) {
 	storage.old.Store(memory)   // it cannot see who leads, for example because its disk is full
 	m.wantCodes("VALID", token) // nothing has shown it yet
 	// The first use from a source is a write.
-	if a := m.request(logical.UpdateOperation, "verify", object{fieldAPIKey: token, fieldSource: "elsewhere"}); a.status != http.StatusServiceUnavailable {
-		t.Errorf("verify answers %s", a)
-	}
+	m.answers(http.StatusServiceUnavailable, logical.UpdateOperation, "verify", object{fieldAPIKey: token, fieldSource: "elsewhere"})
 	if a := m.request(logical.UpdateOperation, "rotate/acme", nil); a.status < http.StatusInternalServerError {
 		t.Errorf("rotate answers %s", a)
 	}
 	for n := range int64(3) {
 		for path, data := range map[string]object{"verify": {fieldAPIKey: token}, "lookup": {"key_ids": []any{"0123456789ab"}}} {
-			if a := m.request(logical.UpdateOperation, path, data); a.status != http.StatusServiceUnavailable {
-				t.Errorf("%s answers %s", path, a)
-			}
+			m.answers(http.StatusServiceUnavailable, logical.UpdateOperation, path, data)
 		}
 		m.clock.Advance(fence.Every)
 		m.request(logical.UpdateOperation, "verify", object{fieldAPIKey: token})

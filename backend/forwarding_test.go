@@ -40,9 +40,7 @@ func verifyOn(t *testing.T, view *askedView) (verify func() error, c *clock.Manu
 	b, err := newBackend(t.Context(), &logical.BackendConfig{
 		Logger: hclog.NewNullLogger(), System: view, StorageView: storage, BackendUUID: "uuid", Config: map[string]string{},
 	}, c, rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, err)
 	t.Cleanup(func() { b.Cleanup(context.WithoutCancel(t.Context())) })
 	return func() error {
 		_, err := b.HandleRequest(t.Context(), &logical.Request{
@@ -79,15 +77,11 @@ func TestVerifyAsksVaultForItsRoleOnceASecond(t *testing.T) {
 	t.Parallel()
 	view := &askedView{}
 	verify, c := verifyOn(t, view)
-	if err := verify(); err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, verify())
 	view.asked = 0
 	for range 100 {
 		c.Advance(9 * time.Millisecond)
-		if err := verify(); err != nil {
-			t.Fatal(err)
-		}
+		noErr(t, verify())
 	}
 	if view.asked > 0 {
 		t.Errorf("%d questions within a second", view.asked)

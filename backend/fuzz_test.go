@@ -264,9 +264,7 @@ func FuzzClaim(f *testing.F) {
 		if again := w.send(logical.UpdateOperation, "claim", data); again.status < 300 && data[fieldRequestID] == nil {
 			t.Errorf("%s is answered %d, and then %d", toJSON(data), a.status, again.status)
 		}
-		if code := w.code(presented); code != "VALID" {
-			t.Errorf("the key is %s", code)
-		}
+		w.wantCodes("VALID", presented)
 	})
 }
 
@@ -292,9 +290,7 @@ func FuzzBatches(f *testing.F) {
 		if data == nil {
 			return
 		}
-		m := newMount(t)
-		m.role(nil)
-		m.key("acme", nil)
+		m, _ := acmeMount(t, nil)
 		path := routes[int(route)%len(routes)]
 		a := m.fuzzed(path, data)
 		items, _ := data[fieldBatchInput].([]any)
@@ -405,9 +401,7 @@ func FuzzStoredEntry(f *testing.F) {
 			if path == paths[kind] {
 				stored = value
 			}
-			if err := memory.Put(t.Context(), &logical.StorageEntry{Key: path, Value: stored}); err != nil {
-				t.Fatal(err)
-			}
+			noErr(t, memory.Put(t.Context(), &logical.StorageEntry{Key: path, Value: stored}))
 		}
 		w := &cutWorld{faulty: storetest.NewFaulty(memory)}
 		w.mount = newIdleMount(t, memory, w.faulty, clock.NewManual(state.Time))

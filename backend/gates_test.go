@@ -3,7 +3,6 @@
 package backend
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
@@ -31,9 +30,7 @@ func (m *mount) lookedUp(name string, presented []string, without ...string) *re
 		delete(told, field)
 	}
 	r := &record.Record{}
-	if err := json.Unmarshal([]byte(toJSON(told)), r); err != nil {
-		m.t.Fatal(err)
-	}
+	into(m.t, told, r)
 	return r
 }
 
@@ -41,8 +38,7 @@ func (m *mount) lookedUp(name string, presented []string, without ...string) *re
 func (m *mount) events(name string) []string {
 	m.t.Helper()
 	var events []string
-	for _, e := range list(m.t, m.read("history/" + name)["transitions"]) {
-		one := aMap(m.t, e)
+	for _, one := range m.transitions(name) {
 		events = append(events, strings.TrimSpace(fmt.Sprint(one["type"], " ", shownText(one["detail"]), " ", shownText(one[fieldReason]))))
 	}
 	return events
@@ -80,9 +76,7 @@ func TestAKeyIsRefusedFromItsExpireTimeOn(t *testing.T) {
 
 	m.wantCodes("EXPIRED EXPIRED EXPIRED", first, second, current)
 	verdict := m.write("verify", object{"api_key": current})
-	if verdict["state"] != "active" || verdict["expire_time"] != "2026-01-06T06:00:00Z" {
-		t.Errorf("a key that is over is answered %v", verdict)
-	}
+	wantSome(t, "a key that is over", verdict, object{"state": "active", "expire_time": "2026-01-06T06:00:00Z"})
 	for verb, fields := range map[string]object{"rotate": nil, "rollback": {"version": 1, "force": true}} {
 		m.refused(badStatus, logical.UpdateOperation, verb+"/trial", fields, "expire_time", "later")
 	}
@@ -101,25 +95,19 @@ func TestAKeyIsRefusedFromItsExpireTimeOn(t *testing.T) {
 	m.wantCodes("REVOKED", revoked) // a key that was revoked stays revoked
 
 	m.write("keys/trial", object{"expire_time": "2026-03-01T01:00:00+01:00", "reason": "they have paid"})
-	if got := m.read("keys/trial")["expire_time"]; got != "2026-03-01T00:00:00Z" {
-		t.Errorf("expire_time reads back as %v", got)
-	}
+	wantSome(t, "expire_time", m.read("keys/trial"), object{"expire_time": "2026-03-01T00:00:00Z"})
 	if got := m.events("trial")[0]; got != "key.updated expire_time 2026-03-01T00:00:00Z they have paid" {
 		t.Errorf("a later end is told as %q", got)
 	}
 	m.wantCodes("VALID", current)
 	m.tick() // this does the rotation that was due
 	m.tick()
-	if got := m.read("keys/trial"); number(t, got["current_version"]) != 5 {
-		t.Errorf("after a later expire_time the key is not rotated: %v", without(got, "versions"))
-	}
+	m.wantCurrent("after a later expire_time", "trial", 5)
 }
 
 func TestExpireTimeIsRemovedByNullAndByAnEmptyText(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	for _, op := range []logical.Operation{logical.UpdateOperation, logical.PatchOperation} {
 		for _, none := range []any{nil, ""} {
 			m.write("keys/acme", object{"expire_time": "2026-02-01T00:00:00Z"})
@@ -215,11 +203,7 @@ func TestARoleRefusesAllItsKeysWithOneWrite(t *testing.T) {
 	m.wantCodes("VALID", tokens[1])
 	m.tick()
 	m.pass(time.Hour + time.Minute)
-	if got := m.current("globex"); got != 2 { // what was due happens once, within an hour
-		t.Errorf("an hour after the role was enabled, an overdue key has version %d", got)
-	}
+	m.wantCurrent("an hour after the role was enabled", "globex", 2) // what was due happens once, within an hour
 	m.pass(3 * time.Hour)
-	if got := m.states("globex"); got != "retired active" {
-		t.Errorf("the versions of a key that was overdue are %s", got)
-	}
+	m.wantStates("globex", "retired active")
 }

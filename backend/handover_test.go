@@ -22,25 +22,14 @@ func (m *mount) claimed(code string) *answer {
 
 func TestAHandOverGivesTheCurrentVersionOnce(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	first := m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	code := m.handOver("acme", object{"reason": "sent to their operations"})
-	if got := m.read("keys/acme")["current_version"]; number(t, got) != 1 {
-		t.Errorf("making a code has rotated the key: version %v", got)
-	}
+	m.wantCurrent("after a code was made", "acme", 1)
 	second := m.rotate("acme", nil)
-	a := m.claimed(code)
-	if a.status != http.StatusOK || a.data[fieldAPIKey] != second || number(t, a.data[fieldVersion]) != 2 || a.data[fieldName] != "acme" {
-		t.Fatalf("after a rotation the code gives %s; the first key was %t", a, a.data[fieldAPIKey] == first)
-	}
-	if a := m.claimed(code); a.status != http.StatusBadRequest {
-		t.Errorf("the code used twice: %s", a)
-	}
+	wantSome(t, "after a rotation", m.claimed(code).data, object{fieldAPIKey: second, fieldVersion: 2, fieldName: "acme"})
+	m.answers(http.StatusBadRequest, logical.UpdateOperation, claimPattern, object{"code": code})
 	told := map[string]int{}
-	transitions, _ := m.read("history/acme")["transitions"].([]any)
-	for _, one := range transitions {
-		event := aMap(t, one)
+	for _, event := range m.transitions("acme") {
 		if kind := text(t, event["type"]); strings.HasPrefix(kind, "claim.") {
 			told[kind]++
 			if kind == "claim.created" && event["reason"] != "sent to their operations" {
@@ -57,24 +46,16 @@ func TestAHandOverGivesTheCurrentVersionOnce(t *testing.T) {
 
 func TestOnlyTheLastHandOverWorksAndForItsTime(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	sentWrongly := m.handOver("acme", nil)
 	code := m.handOver("acme", object{"ttl": "2h"})
-	if a := m.claimed(sentWrongly); a.status != http.StatusBadRequest {
-		t.Errorf("a code that was made anew still works: %s", a)
-	}
+	m.answers(http.StatusBadRequest, logical.UpdateOperation, claimPattern, object{"code": sentWrongly})
 	m.pass(2*time.Hour - time.Second)
 	late := m.handOver("acme", nil)
 	m.pass(time.Second)
-	if a := m.claimed(code); a.status != http.StatusBadRequest {
-		t.Errorf("a code after its time: %s", a)
-	}
+	m.answers(http.StatusBadRequest, logical.UpdateOperation, claimPattern, object{"code": code})
 	m.pass(7*24*time.Hour - 2*time.Second)
-	if a := m.claimed(late); a.status != http.StatusOK {
-		t.Errorf("a code within its seven days: %s", a)
-	}
+	m.answers(http.StatusOK, logical.UpdateOperation, claimPattern, object{"code": late})
 }
 
 func TestWhatCannotBeHandedOverSaysWhatToDo(t *testing.T) {
@@ -85,22 +66,11 @@ func TestWhatCannotBeHandedOverSaysWhatToDo(t *testing.T) {
 	m.key("ended", nil)
 	m.write("revoke/ended", object{fieldAll: true, fieldForce: true})
 	m.key("acme", nil)
-	for _, c := range []struct {
-		name   string
-		data   object
-		status int
-		says   string
-	}{
-		{"hashed", nil, http.StatusBadRequest, "rotate the key first"},
-		{"ended", nil, http.StatusNotFound, "rotate it to make one"},
-		{"nobody", nil, http.StatusNotFound, "nobody"},
-		{"acme", object{"ttl": "100d"}, http.StatusBadRequest, "ttl must be between 1m and 90d"},
-		{"acme", object{"ttl": 0}, http.StatusBadRequest, "ttl must be between 1m and 90d"},
-	} {
-		a := m.request(logical.UpdateOperation, "handover/"+c.name, c.data)
-		if a.status != c.status || !strings.Contains(a.String(), c.says) {
-			t.Errorf("handover/%s %v: %s, want %d with %q", c.name, c.data, a, c.status, c.says)
-		}
+	m.refused(badStatus, logical.UpdateOperation, "handover/hashed", nil, "rotate the key first")
+	m.refused(notFoundStatus, logical.UpdateOperation, "handover/ended", nil, "rotate it to make one")
+	m.refused(notFoundStatus, logical.UpdateOperation, "handover/nobody", nil, "nobody")
+	for _, ttl := range []any{"100d", 0} {
+		m.refused(badStatus, logical.UpdateOperation, "handover/acme", object{"ttl": ttl}, "ttl must be between 1m and 90d")
 	}
 	next := m.rotate("hashed", nil)
 	// A client may present the whole link from a mail in place of the code.
@@ -112,9 +82,7 @@ func TestWhatCannotBeHandedOverSaysWhatToDo(t *testing.T) {
 // had a webhook.
 func TestHandOverCodesAreDeletedWithoutAWebhook(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	m.handOver("acme", nil)
 	m = m.reopen()
 	for range 2 {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
@@ -37,9 +36,7 @@ func TestAFailingHookHoldsNoKeyUp(t *testing.T) {
 	for name, fails := range whatFailsWithHooks {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			memory := storetest.NewMemory()
-			faulty := storetest.NewFaulty(memory)
-			m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
+			m, faulty := faultyMount(t)
 			for _, hook := range []string{"bad", "good"} {
 				// Nobody listens at this address, so the events stay in the outbox.
 				m.write("webhooks/"+hook, object{"url": "http://127.0.0.1:1/", "allow_private": true})
@@ -56,7 +53,7 @@ func TestAFailingHookHoldsNoKeyUp(t *testing.T) {
 			m.wantStates("globex", "retired active")
 			m.passUntold(50 * time.Minute)
 			m.wantStates("globex", "retired retiring active")
-			if strings.Contains(name, "one") && len(memory.Paths("outbox/good/")) == 0 {
+			if strings.Contains(name, "one") && len(m.memory.Paths("outbox/good/")) == 0 {
 				t.Error("the other webhook was told nothing")
 			}
 			faulty.Heal()
@@ -73,7 +70,7 @@ func TestAFailingHookHoldsNoKeyUp(t *testing.T) {
 			}
 			for _, hook := range []string{"bad", "good"} {
 				var got []string
-				for _, path := range memory.Paths("outbox/" + hook + "/") {
+				for _, path := range m.memory.Paths("outbox/" + hook + "/") {
 					got = append(got, strings.TrimPrefix(path, "outbox/"+hook+"/"))
 				}
 				if !slices.Equal(got, want) {
@@ -105,15 +102,11 @@ func TestASecretThatNobodyWasAnsweredIsMadeAgain(t *testing.T) {
 		for _, looked := range []bool{false, true} {
 			t.Run(fmt.Sprintf("applied %t, looked at %t", applied, looked), func(t *testing.T) {
 				t.Parallel()
-				memory := storetest.NewMemory()
-				faulty := storetest.NewFaulty(memory)
-				m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
+				m, faulty := faultyMount(t)
 				hook := object{"url": "https://example.com/"}
 				fails := func() {
 					t.Helper()
-					faulty.Inject(storetest.Fault{At: 1, Applied: applied, Only: func(op storetest.Op) bool {
-						return op.Kind == storetest.Put && op.Path == "webhook/ops"
-					}})
+					faulty.Inject(storetest.Fault{At: 1, Applied: applied, Only: puts("webhook/ops")})
 					if a := m.request(logical.UpdateOperation, "webhooks/ops", hook); a.status != http.StatusInternalServerError || a.data[fieldSecret] != nil {
 						t.Fatalf("%s", a)
 					}
@@ -123,22 +116,15 @@ func TestASecretThatNobodyWasAnsweredIsMadeAgain(t *testing.T) {
 					m.request(logical.ReadOperation, "webhooks/ops", nil)
 				}
 				fails()
-				a := m.request(logical.UpdateOperation, "webhooks/ops", hook)
-				if a.status != http.StatusOK {
-					t.Fatalf("tried again: %s", a)
-				}
+				a := m.answers(http.StatusOK, logical.UpdateOperation, "webhooks/ops", hook)
 				h, err := m.engineNow().hooks.Hook(t.Context(), "ops")
 				if err != nil || len(h.Secrets) != 1 || h.Secrets[0].Value != text(t, a.data[fieldSecret]) {
 					t.Errorf("%d secrets sign, %v", len(h.Secrets), err)
 				}
-				if a := m.request(logical.UpdateOperation, "webhooks/ops", hook); a.status != http.StatusNoContent {
-					t.Errorf("changed: %s", a)
-				}
+				m.answers(http.StatusNoContent, logical.UpdateOperation, "webhooks/ops", hook)
 				// If a later change fails, the secret is not replaced.
 				fails()
-				if a := m.request(logical.UpdateOperation, "webhooks/ops", hook); a.status != http.StatusNoContent {
-					t.Errorf("changed after a failure: %s", a)
-				}
+				m.answers(http.StatusNoContent, logical.UpdateOperation, "webhooks/ops", hook)
 			})
 		}
 	}
@@ -156,9 +142,7 @@ func TestAHookThatCannotBeReadIsShownAsSuch(t *testing.T) {
 			t.Parallel()
 			m := newMount(t)
 			m.write("webhooks/ops", object{"url": "https://example.com/"})
-			if err := m.storage.Put(t.Context(), &logical.StorageEntry{Key: "webhook/ops", Value: []byte(c.stored)}); err != nil {
-				t.Fatal(err)
-			}
+			m.putRaw("webhook/ops", c.stored)
 			m = m.reopen()
 			if names := m.list("webhooks", nil); !slices.Equal(names, []string{"ops"}) {
 				t.Errorf("listed are %v", names)
@@ -180,22 +164,20 @@ func TestAHookThatCannotBeReadIsShownAsSuch(t *testing.T) {
 // events.
 func TestWhatCouldNotBeToldIsToldOnceStorageIsBack(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	faulty := storetest.NewFaulty(memory)
-	m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
+	m, faulty := faultyMount(t)
 	m.write("webhooks/w", object{"url": "http://127.0.0.1:1/", "allow_private": true}) // nobody listens there
 	m.role(object{"overlap_period": "1h", "reminders": []any{}})
 	m.key("acme", nil)
 	m.tell()
-	told := len(memory.Paths("outbox/w/"))
+	told := len(m.memory.Paths("outbox/w/"))
 	faulty.Inject(storetest.Fault{At: 1, Rest: true, Only: whatFailsWithHooks["all outboxes"]})
 	m.rotate("acme", nil)
-	if err := m.engineNow().tellOnce(t.Context()); err == nil && len(memory.Paths("outbox/w/")) > told {
+	if err := m.engineNow().tellOnce(t.Context()); err == nil && len(m.memory.Paths("outbox/w/")) > told {
 		t.Fatal("storage took what it was to refuse")
 	}
 	faulty.Heal()
 	m.tell()
-	if now := len(memory.Paths("outbox/w/")); now <= told {
+	if now := len(m.memory.Paths("outbox/w/")); now <= told {
 		t.Errorf("%d events wait for delivery, and %d did before the rotation", now, told)
 	}
 }

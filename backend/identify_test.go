@@ -22,15 +22,10 @@ func (m *mount) identity(data object) (object, string) {
 	m.tell()
 	m.flush()
 	before := m.snapshot()
-	a := m.request(logical.UpdateOperation, "identify", data)
-	if a.status != http.StatusOK {
-		m.t.Fatalf("identify answers %s", a)
-	}
+	a := m.answers(http.StatusOK, logical.UpdateOperation, "identify", data)
 	m.tell()
 	m.flush()
-	if diff := before.diff(m.snapshot()); diff != "" {
-		m.t.Errorf("identify changed %s", diff)
-	}
+	m.wantSameStorage("identify", before)
 	return a.data, strings.Join(a.warnings, "; ")
 }
 
@@ -66,42 +61,29 @@ func TestIdentifyAnswersTheCodeOfVerify(t *testing.T) {
 	m.write("revoke/acme", object{fieldVersion: 2})
 	m.write("retire/acme", object{fieldVersion: 3, "force": true})
 	m.key("elsewhere", object{fieldImportKey: modelImports[0]})
-	m.key("off", nil)
-	off := text(t, m.read("static-creds/off")[fieldAPIKey])
+	off := m.key("off", nil)
 	m.write("keys/off", object{fieldEnabled: false})
 	m.role(object{"ttl": "1h"})
 	leased, leasedID, _ := m.lease()
 	for _, presented := range []string{v1, v2, v3, v4, v5, modelImports[0], off, leased, wrongSecretOf(v4), v4[:len(v4)-3], "elsewhere-unknown-0123", "x", ""} {
 		got, _ := m.identity(object{fieldAPIKey: presented})
-		want := m.verdict(presented, nil)
-		for field, value := range want {
-			if !same(got[field], value) {
-				t.Errorf("%s of a key that is %s is %v, and verify says %v", field, want["code"], got[field], value)
-			}
-		}
+		wantSome(t, "beside verify", got, m.verdict(presented, nil))
 	}
-	got, _ := m.identity(object{fieldAPIKey: v3})
-	if got[fieldName] != "acme" || got["current_version"] != 4.0 || got[fieldVersion] != 3.0 || got[fieldEnabled] != true || !same(got[fieldMetadata], object{"contact": "ops@acme.example"}) {
-		t.Errorf("of a retired version identify tells %v", got)
+	tells := func(what string, data, want object) {
+		t.Helper()
+		got, _ := m.identity(data)
+		wantSome(t, what, got, want)
 	}
-	for by, data := range map[string]object{
-		"name": {fieldName: "acme"}, "id": {fieldKeyID: m.keyID("acme")},
-	} {
-		if got, _ := m.identity(data); got["code"] != "VALID" || got[fieldVersion] != 4.0 || got[fieldName] != "acme" {
-			t.Errorf("by its %s identify tells %v", by, got)
-		}
-	}
-	if got, _ := m.identity(object{fieldSHA256: token.Sum(modelImports[0]).Hex()}); got[fieldName] != "elsewhere" || got["imported"] != true || got["code"] != "VALID" {
-		t.Errorf("by its SHA-256 identify tells %v", got)
-	}
-	if got, _ := m.identity(object{fieldKeyID: leasedID}); got["code"] != "VALID" || got[fieldName] != nil {
-		t.Errorf("of a leased key identify tells %v", got)
-	}
+	tells("a retired version", object{fieldAPIKey: v3}, object{
+		fieldName: "acme", "current_version": 4, fieldVersion: 3, fieldEnabled: true, fieldMetadata: object{"contact": "ops@acme.example"},
+	})
+	tells("by name", object{fieldName: "acme"}, object{"code": "VALID", fieldVersion: 4, fieldName: "acme"})
+	tells("by id", object{fieldKeyID: m.keyID("acme")}, object{"code": "VALID", fieldVersion: 4, fieldName: "acme"})
+	tells("by SHA-256", object{fieldSHA256: token.Sum(modelImports[0]).Hex()}, object{fieldName: "elsewhere", "imported": true, "code": "VALID"})
+	tells("a leased key", object{fieldKeyID: leasedID}, object{"code": "VALID", fieldName: nil})
 	// Without an active version, the answer is about the last one that clients had.
 	m.write("revoke/acme", object{"all": true, "force": true})
-	if got, _ := m.identity(object{fieldName: "acme"}); got["code"] != "REVOKED" || got["current_version"] != nil {
-		t.Errorf("of a key that was ended identify tells %v", got)
-	}
+	tells("a key that was ended", object{fieldName: "acme"}, object{"code": "REVOKED", "current_version": nil})
 	m.remove("keys/acme")
 	if got, _ := m.identity(object{fieldAPIKey: v1}); got["code"] != "COMPROMISED" || got[fieldName] != "acme" || m.refusals(got) != "" {
 		t.Errorf("of a deleted key that had leaked identify tells %v", got)
@@ -112,9 +94,7 @@ func TestIdentifyAnswersTheCodeOfVerify(t *testing.T) {
 // both are disabled.
 func TestIdentifyTellsWhatIsDisabled(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	for _, enabled := range []struct{ key, role bool }{{true, true}, {false, true}, {true, false}, {false, false}} {
 		m.write("keys/acme", object{fieldEnabled: enabled.key})
 		m.write("roles/r", object{fieldEnabled: enabled.role})
@@ -130,9 +110,7 @@ func TestIdentifyTellsWhatIsDisabled(t *testing.T) {
 // damaged or its version is no longer stored.
 func TestIdentifyTellsWhoseKeyWasMeant(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"prefix": "tm_live"})
-	v1 := m.key("acme", nil)
+	m, v1 := acmeMount(t, object{"prefix": "tm_live"})
 	id := m.keyID("acme")
 	for presented, code := range map[string]string{
 		wrongSecretOf(v1): "NOT_FOUND", v1[:len(v1)-3]: "MALFORMED", v1 + "x": "MALFORMED", "tm_live_" + id + "_": "MALFORMED", "tm_live_" + id: "MALFORMED",
@@ -153,17 +131,13 @@ func TestIdentifyTellsWhoseKeyWasMeant(t *testing.T) {
 // a tick has recorded its end.
 func TestIdentifySpeaksOfTheVersionThatWasLastActive(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"version_ttl": "10h", "overlap_period": "1h", "rollback_window": "1h"})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"version_ttl": "10h", "overlap_period": "1h", "rollback_window": "1h"})
 	m.clock.Advance(time.Hour)
 	m.rotate("acme", nil)
 	m.write("rollback/acme", nil)
 	m.clock.Advance(9 * time.Hour)
 	for _, when := range []string{"before", "after"} {
-		if got := m.write("identify", object{fieldName: "acme"}); number(t, got[fieldVersion]) != 1 || got["code"] != "EXPIRED" {
-			t.Errorf("%s the tick the key is identified as version %v, %v", when, got[fieldVersion], got["code"])
-		}
+		wantSome(t, when+" the tick", m.write("identify", object{fieldName: "acme"}), object{fieldVersion: 1, "code": "EXPIRED"})
 		m.sweep()
 	}
 }
@@ -189,9 +163,7 @@ func TestWhatWrapsAPastedValueDoesNotMatter(t *testing.T) {
 
 func TestRefusalsAreKnownByCode(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "scopes": []any{"read"}, "bound_cidrs": []any{"10.0.0.0/8"}})
-	v1 := m.key("acme", nil)
+	m, v1 := acmeMount(t, object{"overlap_period": "1h", "scopes": []any{"read"}, "bound_cidrs": []any{"10.0.0.0/8"}})
 	ours := object{fieldSourceIP: "10.1.2.3"}
 	v2 := m.rotate("acme", object{"overlap_period": "1m"})
 	m.clock.Advance(2 * time.Minute)
@@ -230,9 +202,7 @@ func TestRefusalsAreKnownByCode(t *testing.T) {
 // storage.
 func TestWrongSecretsCostNoStorage(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := acmeMount(t, nil)
 	m.code(v1)
 	m.tell()
 	m.flush()
@@ -244,9 +214,7 @@ func TestWrongSecretsCostNoStorage(t *testing.T) {
 	}
 	m.tell()
 	m.flush()
-	if diff := before.diff(m.snapshot()); diff != "" {
-		t.Errorf("9 wrong secrets changed %s", diff)
-	}
+	m.wantSameStorage("9 wrong secrets", before)
 	if got, _ := m.identity(object{fieldName: "acme"}); !strings.HasPrefix(m.refusals(got), "NOT_FOUND 9 ") {
 		t.Errorf("refusals are %s", m.refusals(got))
 	}
@@ -256,9 +224,7 @@ func TestWrongSecretsCostNoStorage(t *testing.T) {
 // with codes that this engine does not know.
 func TestVerifiersReportTheCodesOfTheirRefusals(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"overlap_period": "1h"})
 	m.rotate("acme", object{"overlap_period": "0s"})
 	m.clock.Advance(time.Hour)
 	id, report := m.keyID("acme"), m.reports()
@@ -286,9 +252,7 @@ func TestVerifiersReportTheCodesOfTheirRefusals(t *testing.T) {
 
 func TestIdentifyNeedsOneThingToIdentify(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := acmeMount(t, nil)
 	const bad, gone = http.StatusBadRequest, http.StatusNotFound
 	for _, tc := range []struct {
 		status int

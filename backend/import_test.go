@@ -4,8 +4,6 @@ package backend
 
 import (
 	"fmt"
-	"maps"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -50,9 +48,7 @@ func TestOtherTokensOfAClientAreImportedBesideTheActiveOne(t *testing.T) {
 	if got := m.list("rollovers/", nil); len(got) != 0 {
 		t.Errorf("an import is listed as a rollover: %v", got)
 	}
-	if got := text(t, m.read("static-creds/acme")["api_key"]); got != primary {
-		t.Error("static-creds does not return the primary key")
-	}
+	wantSome(t, "static-creds", m.read("static-creds/acme"), object{"api_key": primary})
 	m.refused(badStatus, logical.UpdateOperation, "rollback/acme", nil, "no earlier version")
 	m.refused(badStatus, logical.UpdateOperation, "extend/acme", object{"version": 1, "overlap_period": "1h"}, "first rotation")
 	m.pass(30 * 24 * time.Hour)
@@ -73,9 +69,7 @@ func TestOtherTokensOfAClientAreImportedBesideTheActiveOne(t *testing.T) {
 	m.wantCodes("RETIRED VALID RETIRED", primary, secondary, tertiary)
 	m.rotate("acme", nil) // this takes no room from the extended version
 	m.write("rollback/acme", object{"version": 1, "force": true})
-	if got := text(t, m.read("static-creds/acme")["api_key"]); got != tertiary {
-		t.Error("static-creds does not return the key that was rolled back to")
-	}
+	wantSome(t, "static-creds", m.read("static-creds/acme"), object{"api_key": tertiary})
 	m.remove("keys/acme")
 	m.wantCodes("NOT_FOUND NOT_FOUND NOT_FOUND", primary, secondary, tertiary)
 	m.key("again", object{"import_key": tertiary, "import_previous": []any{primary}})
@@ -157,15 +151,11 @@ func TestImportPreviousIsChecked(t *testing.T) {
 		{object{"import_key": primary, "import_created_time": "2020"}, "import_created_time must be a time as in RFC 3339"},
 		{object{"import_key": primary, "import_created_time": "2027-01-01T00:00:00Z"}, "future"},
 	} {
-		fields := object{"role": "r"}
-		maps.Copy(fields, c.fields)
-		m.refused(badStatus, logical.UpdateOperation, "keys/acme", fields, "import_", c.words)
+		m.refused(badStatus, logical.UpdateOperation, "keys/acme", join2(object{"role": "r"}, c.fields), "import_", c.words)
 	}
 	m.key("hashed", object{"import_sha256": hash(primary), "import_previous": hash(secondary), "import_created_time": "2021-05-31T02:00:00+02:00"})
 	m.wantCodes("VALID VALID", primary, secondary)
-	if got := m.read("keys/hashed"); got["created_time"] != "2021-05-31T00:00:00Z" || got["import_created_time"] != "2021-05-31T00:00:00Z" {
-		t.Errorf("a key that was made elsewhere reads created_time=%v", got["created_time"])
-	}
+	wantSome(t, "a key that was made elsewhere reads created_time", m.read("keys/hashed"), object{"created_time": "2021-05-31T00:00:00Z", "import_created_time": "2021-05-31T00:00:00Z"})
 }
 
 // TestImportingAgain repeats an import with one field changed, or after its key has
@@ -200,9 +190,7 @@ func TestImportingAgain(t *testing.T) {
 		"scopes": []any{"a"}, "bound_cidrs": []any{}, "custom_metadata": object{"tier": "silver"}, "enabled": false, "expire_time": "2027-01-01T00:00:00Z",
 		"import_created_time": "2021-06-01T00:00:00Z", "import_previous": []any{tertiary}, "import_key": tertiary, "role": "other",
 	} {
-		changed := maps.Clone(item)
-		changed[field] = other
-		want(changed, "failed", field)
+		want(join2(item, object{field: other}), "failed", field)
 	}
 	want(object{"name": "acme", "import_key": primary, "scopes": []any{"b", "a"}}, "unchanged", "") // the order has no meaning
 	m.rotate("acme", nil)
@@ -239,13 +227,9 @@ func TestImportingAgainWhatHasLeaked(t *testing.T) {
 	item := object{"name": "acme", "role": "r", "import_key": primary, "import_previous": []any{tertiary}}
 	m.importOne(item)
 	m.write("incidents/i", object{"tokens": tertiary, "mode": "rotate", "overlap_period": "10m"})
-	if got := m.importOne(item); got["result"] != "unchanged" {
-		t.Errorf("in the last overlap the import is answered %s", toJSON(got))
-	}
+	wantSome(t, "in the last overlap the import", m.importOne(item), object{"result": "unchanged"})
 	m.clock.Advance(11 * time.Minute)
-	if got := toJSON(m.importOne(item)); !strings.Contains(got, "import_previous: item 1") || !strings.Contains(got, "compromised") {
-		t.Errorf("after the last overlap the import is answered %s", got)
-	}
+	wantSaid(t, "after the last overlap the import", toJSON(m.importOne(item)), "import_previous: item 1", "compromised")
 }
 
 // TestADryRunAnswersWhatTheImportWould checks that a dry run compares the items with each other, too.
@@ -273,9 +257,7 @@ func TestADryRunAnswersWhatTheImportWould(t *testing.T) {
 	}
 	before := m.snapshot()
 	said := results(true)
-	if diff := before.diff(m.snapshot()); diff != "" {
-		t.Errorf("a dry run changes %s", diff)
-	}
+	m.wantSameStorage("a dry run", before)
 	for i, done := range results(false) {
 		if said[i] != done {
 			t.Errorf("item %d: the dry run says %q, and the import %q", i, said[i], done)
@@ -285,19 +267,14 @@ func TestADryRunAnswersWhatTheImportWould(t *testing.T) {
 
 func TestErrorsInBatchesNameTheItem(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	acme := m.key("acme", nil)
+	m, acme := acmeMount(t, nil)
 	for path, items := range map[string][]any{
 		"import": {object{"name": "new", "role": "r", "import_key": primary}, "not a map", object{"name": "acme", "role": "r", "import_key": "short"}, object{"role": "r"}},
 		"verify": {object{"api_key": acme}, "not a map", object{"api_key": acme, "scopes": []any{"no scope"}}, object{"scopes": []any{"a"}}},
 	} {
-		a := m.request(logical.UpdateOperation, path, object{"batch_input": items})
-		if a.status != http.StatusOK {
-			t.Fatalf("%s answers %s", path, a)
-		}
+		results := list(t, m.write(path, object{"batch_input": items})["batch_results"])
 		for i, name := range []any{nil, nil, "acme", nil} {
-			result := aMap(t, list(t, a.data["batch_results"])[i])
+			result := aMap(t, results[i])
 			if (result["error"] != nil) != (i > 0) {
 				t.Errorf("item %d of %s is answered %v", i, path, result)
 			}

@@ -4,7 +4,6 @@ package backend
 
 import (
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/hashicorp/vault/sdk/logical"
@@ -24,10 +23,7 @@ func TestADamagedKeyHoldsUpNoIncident(t *testing.T) {
 			acme, older := m.key("acme", nil), m.key("globex", nil)
 			globex := m.rotate("globex", nil)
 			path := "key/" + m.keyID("globex")
-			whole, err := m.memory.Get(t.Context(), path)
-			if err != nil {
-				t.Fatal(err)
-			}
+			whole := m.snapshot()[path]
 			m.flush()
 			m.damage("globex", "{")
 			m = m.reopen()
@@ -44,30 +40,23 @@ func TestADamagedKeyHoldsUpNoIncident(t *testing.T) {
 				leaked = object{"mode": "replace", "keys": "acme,globex"}
 			}
 			would := toJSON(m.write("incidents/i", join2(leaked, object{"dry_run": true}))["would"])
-			if !strings.Contains(would, `"name":"acme"`) || !strings.Contains(would, "cannot be read") {
-				t.Errorf("before it is opened, the incident would do %s", would)
-			}
-			a := m.request(logical.UpdateOperation, "incidents/i", leaked)
-			if a.status != http.StatusOK || !strings.Contains(strings.Join(a.warnings, "\n"), field+", index 1: the stored entry of this key cannot be read") {
-				t.Fatalf("the incident is answered %v", a)
-			}
+			wantSaid(t, "before it is opened, the incident", would, `"name":"acme"`, "cannot be read")
+			a := m.answers(http.StatusOK, logical.UpdateOperation, "incidents/i", leaked)
+			m.wantWarning(a, field+", index 1: the stored entry of this key cannot be read")
 			m.wantCodes("COMPROMISED", acme)
 			if number(t, a.data["failed"]) != 1 || itemsOf(t, a.data)["ended"] != "waiting" {
 				t.Errorf("with a key that it cannot read, the incident is %v", a.data)
 			}
 
-			if err := m.memory.Put(t.Context(), whole); err != nil {
-				t.Fatal(err)
-			}
+			m.putRaw(path, whole)
 			i := m.write("incidents/i", object{"action": "resume"})
 			if number(t, i["failed"]) != 0 || itemsOf(t, i)["ended"] != "passed" {
 				t.Errorf("with the entry mended, the incident is %v", i)
 			}
 			// Of a key that was named all versions have leaked, and of a token only its own.
 			m.wantCodes(map[string]string{"tokens": "COMPROMISED VALID", "keys": "COMPROMISED COMPROMISED"}[field], globex, older)
-			if all, _ := m.request(logical.ReadOperation, "incidents/i", object{"affected": 5}).data["affected"].([]any); !strings.Contains(toJSON(all), `"versions":[`+map[string]string{"tokens": "2", "keys": "1,2"}[field]+`]`) {
-				t.Errorf("the affected keys are %v", all)
-			}
+			all := m.ok(logical.ReadOperation, "incidents/i", object{"affected": 5})["affected"]
+			wantSaid(t, "the affected keys", toJSON(all), map[string]string{"tokens": `"versions":[2]`, "keys": `"versions":[1,2]`}[field])
 		})
 	}
 }

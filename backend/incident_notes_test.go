@@ -3,13 +3,22 @@
 package backend
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
+
+// onlyAffected returns what an incident says of its one key.
+func (m *mount) onlyAffected(id string) object {
+	m.t.Helper()
+	all := list(m.t, m.ok(logical.ReadOperation, "incidents/"+id, object{"affected": 1})["affected"])
+	if len(all) != 1 {
+		m.t.Fatalf("the affected keys are %v", all)
+	}
+	return aMap(m.t, all[0])
+}
 
 // TestAnUndecidedIncidentNamesTheOneThatEndedItsKeys checks that nobody has to decide about keys that
 // another incident has ended.
@@ -29,9 +38,7 @@ func TestAnUndecidedIncidentNamesTheOneThatEndedItsKeys(t *testing.T) {
 		{"incidents/two", object{"tokens": leaked, "mode": "replace"}, "two"},
 	} {
 		m.write(step.path, step.data)
-		if k := aMap(t, list(t, m.ok(logical.ReadOperation, "incidents/one", object{"affected": 1})["affected"])[0]); k["ended_by"] != step.want {
-			t.Errorf("after %s %v the key is %v, want ended_by %v", step.path, step.data, k, step.want)
-		}
+		wantSome(t, "after "+step.path, m.onlyAffected("one"), object{"ended_by": step.want})
 	}
 }
 
@@ -39,24 +46,16 @@ func TestAnUndecidedIncidentNamesTheOneThatEndedItsKeys(t *testing.T) {
 // when, and not that the client has fetched its key.
 func TestANoteSaysWhoHasToldTheClient(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
 	m.key("other", nil)
 	// A note that names a wrong key changes nothing about the others.
 	m.refused(badStatus, logical.UpdateOperation, "incidents/i", object{"action": "note", "keys": "acme,other"}, "index 1: this key is not affected")
 	stands := func(when, evidence, holder string, collected bool) {
 		t.Helper()
-		if got := evidenceOfItem(t, m.read("incidents/i"), "told"); !strings.Contains(got, evidence) {
-			t.Errorf("%s the evidence is %q, want %q", when, got, evidence)
-		}
-		if k := aMap(t, list(t, m.ok(logical.ReadOperation, "incidents/i", object{"affected": 1})["affected"])[0]); k["holder"] != holder {
-			t.Errorf("%s the affected key is %v, want the holder %s", when, k, holder)
-		}
-		if k := m.inventoryOf(nil)["acme"]; k["collected"] != collected {
-			t.Errorf("%s the inventory has %v, want collected %t", when, k, collected)
-		}
+		wantSaid(t, when, evidenceOfItem(t, m.read("incidents/i"), "told"), evidence)
+		wantSome(t, when, m.onlyAffected("i"), object{"holder": holder})
+		wantSome(t, when, m.inventoryOf(nil)["acme"], object{"collected": collected})
 	}
 	stands("before the note", "0 of 1 holder", "waiting", false)
 	at := clock.Stamp(m.clock.Now())

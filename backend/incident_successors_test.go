@@ -4,13 +4,10 @@ package backend
 
 import (
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
@@ -20,9 +17,7 @@ import (
 // successors, because nobody could have read them.
 func leftWithout(t *testing.T) *mount {
 	t.Helper()
-	m := newMount(t)
-	m.role(object{"retrievable": false})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"retrievable": false})
 	m.key("beta", nil)
 	m.wantMissingSuccessors("opened", m.write("incidents/i", object{"keys": "acme,beta", "mode": "replace"}), 0, "acme", "beta")
 	return m
@@ -66,17 +61,13 @@ func TestAnIncidentNoticesARotationByHand(t *testing.T) {
 			m.rotate("acme", nil)
 			next()
 			m.wantMissingSuccessors("after a rotation", m.read("incidents/i"), 1, "beta")
-			if why := evidenceOfItem(t, m.read("incidents/i"), "told"); !strings.Contains(why, "0 of 2 holders") {
-				t.Errorf("nobody has given the key to its client, and the evidence is %q", why)
-			}
+			wantSaid(t, "nobody has given the key to its client, and the evidence", evidenceOfItem(t, m.read("incidents/i"), "told"), "0 of 2 holders")
 			m.rotate("acme", nil)
 			next()
 			m.wantMissingSuccessors("after a second one", m.read("incidents/i"), 1, "beta")
 			m.rotate("beta", nil)
 			next()
-			if err := m.engineNow().incidents.Sweep(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			noErr(t, m.engineNow().incidents.Sweep(t.Context()))
 			m.wantMissingSuccessors("after a tick", m.write("incidents/i", object{"action": "note", "reason": "x"}), 2)
 			m.wantMissingSuccessors("resumed all the same", m.write("incidents/i", object{"action": "resume"}), 2)
 		})
@@ -108,36 +99,17 @@ func TestADeletedKeyNeedsNoSuccessor(t *testing.T) {
 // that a client was told by phone, and is counted from its keys apart from that.
 func TestANoteFromABitmapIsTakenOver(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	m.key("beta", nil)
 	m.write("incidents/i", object{"keys": "acme,beta", "mode": "replace"})
-	change := func(path string, change func(stored object)) {
-		t.Helper()
-		entry, err := m.memory.Get(t.Context(), path)
-		stored := object{}
-		if err == nil {
-			err = entry.DecodeJSON(&stored)
-		}
-		if change(stored); err == nil {
-			entry, err = logical.StorageEntryJSON(path, stored)
-		}
-		if err == nil {
-			err = m.memory.Put(t.Context(), entry)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	var mark string
-	change("incident/i", func(i object) {
+	m.editStored("incident/i", func(i object) {
 		mark = text(t, i["mark"])
 		i["counts_made"], i["unmade_known"] = true, true
 		delete(i, "as_of")
 	})
 	for place, name := range []string{"acme", "beta"} {
-		change("key/"+m.keyID(name), func(k object) {
+		m.editStored("key/"+m.keyID(name), func(k object) {
 			job := aMap(t, list(t, k["jobs"])[0])
 			job["place"] = place
 			delete(job, "versions")
@@ -146,13 +118,7 @@ func TestANoteFromABitmapIsTakenOver(t *testing.T) {
 	}
 	told := make([]byte, 1<<12)
 	told[0] = 0b10
-	page, err := logical.StorageEntryJSON("incidentpart/"+mark+"/page-0", object{"schema": 1, "made": told, "told": told, "adopted": make([]byte, 1<<12)})
-	if err == nil {
-		err = m.memory.Put(t.Context(), page)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	m.putRaw("incidentpart/"+mark+"/page-0", toJSON(object{"schema": 1, "made": told, "told": told, "adopted": make([]byte, 1<<12)}))
 	m = newMountOn(t, m.memory, m.memory, clock.NewManual(m.clock.Now()))
 	m.clock.Advance(time.Second)
 	eventually(t, "the keys counted", func() bool { return m.read("incidents/i")["as_of"] != nil })
@@ -176,9 +142,7 @@ func TestIncidentsCostARotationNothing(t *testing.T) {
 	for _, name := range []string{"acme", "beta", "other"} {
 		m.read("keys/" + name)
 	}
-	if err := m.engineNow().incidents.Sweep(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, m.engineNow().incidents.Sweep(t.Context()))
 	m.engineNow().incidents.Stop()
 	counting.Reset()
 	if m.read("incidents/i"); counting.Total().All() != 0 {
@@ -202,11 +166,7 @@ func TestARotationThatFailsIsNoSuccessor(t *testing.T) {
 	m.role(object{"retrievable": false})
 	m.key("acme", nil)
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
-	storage.Inject(storetest.Fault{At: 1, Only: puts("key/")})
-	if a := m.send(logical.UpdateOperation, "rotate/acme", nil); a.status != http.StatusInternalServerError {
-		t.Fatalf("a rotation that storage fails is answered %v", a)
-	}
-	storage.Heal()
+	m.failsAt(storage, storetest.Fault{At: 1, Only: puts("key/")}, "rotate/acme", nil)
 	m.wantMissingSuccessors("after a rotation that has failed", m.read("incidents/i"), 0, "acme")
 	m.rotate("acme", nil)
 	m.wantMissingSuccessors("after the next one", m.read("incidents/i"), 1)

@@ -71,9 +71,7 @@ func leaks() map[string]cut {
 func knownTo(w *cutWorld) {
 	next := w.another()
 	next.settled() // reports a claim that was redeemed before a crash
-	if states := itemsOf(w.t, next.read("incidents/new")); states["told"] != "passed" {
-		w.t.Errorf("the checklist is %v", states)
-	}
+	next.wantItems("in another process", "new", map[string]string{"told": "passed"})
 }
 
 // reportedOnce checks that a leak has one incident, however often it was reported.
@@ -121,18 +119,13 @@ func adopt(w *cutWorld) int {
 func adopted(w *cutWorld) {
 	next := w.another()
 	next.settled() // reports a use from before a crash
-	states := itemsOf(w.t, next.read("incidents/new"))
-	if states["told"] != "passed" || states["adopted"] != "passed" {
-		w.t.Errorf("the checklist is %v", states)
-	}
+	next.wantItems("in another process", "new", map[string]string{"told": "passed", "adopted": "passed"})
 }
 
 // closedOnce checks that the incident is closed, and that it is kept.
 func closedOnce(w *cutWorld) {
 	next := w.another()
-	if i := next.read("incidents/new"); i["state"] != "closed" || i["close_reason"] != "a drill" {
-		w.t.Errorf("the incident is %v", i)
-	}
+	wantSome(w.t, "the incident", next.read("incidents/new"), object{"state": "closed", "close_reason": "a drill"})
 	if ids := next.list("incidents/", nil); len(ids) != 1 {
 		w.t.Errorf("the incidents are %v", ids)
 	}

@@ -37,6 +37,14 @@ func puts(prefixes ...string) func(storetest.Op) bool {
 	}
 }
 
+// failsAt makes a write that fails because storage does, which then works again.
+func (m *mount) failsAt(storage *storetest.Faulty, fault storetest.Fault, path string, data object) {
+	m.t.Helper()
+	storage.Inject(fault)
+	m.answers(http.StatusInternalServerError, logical.UpdateOperation, path, data)
+	storage.Heal()
+}
+
 // evidenceOfItem returns the evidence for an item of an incident's checklist.
 func evidenceOfItem(t *testing.T, incident object, item string) string {
 	t.Helper()
@@ -110,17 +118,9 @@ func TestAnIncidentOfWhichNobodyWasToldIsWorkedOn(t *testing.T) {
 	leaked := m.key("acme", nil)
 	m.write("incidents/another", object{"keys": "acme", "mode": "decide"})
 	m.list("incidents/", nil) // now the engine has cached which incidents there are
-	storage.Inject(storetest.Fault{At: 1, Applied: true, Only: puts("incident/")})
-	if a := m.send(logical.UpdateOperation, "incidents/i", object{"keys": "acme", "mode": "replace"}); a.status != http.StatusInternalServerError {
-		t.Fatalf("a failure of storage is answered %v", a)
-	}
-	storage.Heal()
-	if err := m.engineNow().incidents.Sweep(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if code := m.code(leaked); code != "COMPROMISED" {
-		t.Errorf("there is an incident about the key, and a tick later it is %s", code)
-	}
+	m.failsAt(storage, storetest.Fault{At: 1, Applied: true, Only: puts("incident/")}, "incidents/i", object{"keys": "acme", "mode": "replace"})
+	noErr(t, m.engineNow().incidents.Sweep(t.Context()))
+	m.wantCodes("COMPROMISED", leaked)
 }
 
 // TestAFailedWriteIsCountedAsItIsStored checks that an incident counts what a client did, and nothing
@@ -139,15 +139,11 @@ func TestAFailedWriteIsCountedAsItIsStored(t *testing.T) {
 			t.Fatal("nothing was stored")
 		}
 		storage.Heal()
-		if state, want := itemsOf(t, m.read("incidents/i"))["told"], map[bool]string{false: "waiting", true: "passed"}[applied]; state != want {
-			t.Errorf("applied %t: after the failure, told is %s", applied, state)
-		}
+		m.wantItems("after the failure", "i", map[string]string{"told": map[bool]string{false: "waiting", true: "passed"}[applied]})
 		for range 2 { // nothing counts twice
 			m.tell()
-			i := m.read("incidents/i")
-			if states := itemsOf(t, i); states["told"] != "passed" || states["adopted"] != "waiting" || !strings.Contains(evidenceOfItem(t, i, "adopted"), "0 of 1") {
-				t.Errorf("applied %t: storage works again, and the checklist is %v", applied, i["checklist"])
-			}
+			m.wantItems("storage works again", "i", map[string]string{"told": "passed", "adopted": "waiting"})
+			wantSaid(t, "adopted", evidenceOfItem(t, m.read("incidents/i"), "adopted"), "0 of 1")
 		}
 	}
 }
@@ -163,23 +159,12 @@ func TestADeletedKeyStandsForNoOther(t *testing.T) {
 	m.key("beta", nil)
 	m.write("incidents/i", object{"keys": "acme,beta", "mode": "decide"})
 	// The decision is stored, but not what was done because of it.
-	storage.Inject(storetest.Fault{At: 2, Only: puts("incident/")})
-	if a := m.send(logical.UpdateOperation, "incidents/i", object{"mode": "replace"}); a.status != http.StatusInternalServerError {
-		t.Fatalf("a failure of storage is answered %v", a)
-	}
-	storage.Heal()
+	m.failsAt(storage, storetest.Fault{At: 2, Only: puts("incident/")}, "incidents/i", object{"mode": "replace"})
 	m.remove("keys/acme")
-	if err := m.engineNow().incidents.Sweep(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	i := m.read("incidents/i")
-	if states := itemsOf(t, i); states["ended"] != "passed" || states["told"] != "waiting" || states["adopted"] != "waiting" {
-		t.Errorf("one key is deleted, the client of the other knows nothing, and the checklist is %v", i["checklist"])
-	}
+	noErr(t, m.engineNow().incidents.Sweep(t.Context()))
+	m.wantItems("the client of the other key knows nothing", "i", map[string]string{"ended": "passed", "told": "waiting", "adopted": "waiting"})
 	m.client("beta")
-	if states := itemsOf(t, m.read("incidents/i")); states["told"] != "passed" || states["adopted"] != "passed" {
-		t.Errorf("after the other client has its key the checklist is %v", states)
-	}
+	m.wantItems("after the other client has its key", "i", map[string]string{"told": "passed", "adopted": "passed"})
 }
 
 // TestNobodyIsWaitedForWhoWasQuick checks that a client counts even if it uses its new key
@@ -215,9 +200,7 @@ func TestASuccessorIsNoOldKey(t *testing.T) {
 	for verb, data := range map[string]object{
 		"rotate": {"overlap_period": 0}, "revoke": {"version": 2, "compromised": true, "rotate": true},
 	} {
-		m := newMount(t)
-		m.role(nil)
-		leaked := m.key("acme", nil)
+		m, leaked := acmeMount(t, nil)
 		m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
 		m.clock.Advance(time.Second)
 		successor := text(t, m.read("static-creds/acme")["api_key"])
@@ -256,9 +239,7 @@ func TestManyClientsAtOnceCostAnIncidentFewWrites(t *testing.T) {
 		}
 	})
 	m.tell()
-	if i := m.read("incidents/i"); itemsOf(t, i)["told"] != "passed" {
-		t.Errorf("all clients have read their keys, and the incident is %v", i)
-	}
+	m.wantItems("all clients have read their keys", "i", map[string]string{"told": "passed"})
 	if writes > 4 {
 		t.Errorf("that %d clients have read their keys costs an incident %d writes", keys, writes)
 	}
@@ -273,9 +254,7 @@ func TestADamagedIncidentHoldsNothingUp(t *testing.T) {
 	m.role(nil)
 	m.key("acme", nil)
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
-	if err := m.memory.Put(t.Context(), &logical.StorageEntry{Key: "incident/i", Value: []byte("{")}); err != nil {
-		t.Fatal(err)
-	}
+	m.putRaw("incident/i", "{")
 	next := m.reopen()
 	next.client("acme")
 	if v, _ := next.stored(next.keyID("acme")).Version(2); v.FirstReadTime.IsZero() || v.FirstUsedTime.IsZero() {

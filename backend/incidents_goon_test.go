@@ -23,9 +23,7 @@ func TestTheWorkOfAnIncidentWaitsForNoTick(t *testing.T) {
 	m.role(nil)
 	leaked := m.key("acme", nil)
 	storage.Inject(storetest.Fault{At: 1, Only: puts("key/")})
-	if a := m.send(logical.UpdateOperation, "incidents/i", object{"keys": "acme", "mode": "replace"}); a.status != http.StatusInternalServerError {
-		t.Fatalf("a failure of storage is answered %v", a)
-	}
+	m.answers(http.StatusInternalServerError, logical.UpdateOperation, "incidents/i", object{"keys": "acme", "mode": "replace"})
 	eventually(t, "the leaked key refused", func() bool { return m.code(leaked) == "COMPROMISED" })
 }
 
@@ -41,9 +39,7 @@ func TestAnInterruptedIncidentGoesOnFirst(t *testing.T) {
 			leaked := former.key("acme", nil)
 			former.clock.Advance(2 * time.Hour)
 			former.key("due", nil)
-			failing.Inject(storetest.Fault{At: 1, Only: puts("key/")})
-			former.send(logical.UpdateOperation, "incidents/i", object{"keys": "acme", "mode": "replace"})
-			failing.Heal()
+			former.failsAt(failing, storetest.Fault{At: 1, Only: puts("key/")}, "incidents/i", object{"keys": "acme", "mode": "replace"})
 			former.wantCodes("VALID", leaked)
 			due := "key/" + former.keyID("due")
 
@@ -76,29 +72,19 @@ func TestALeapOfTheClockMakesNoOverlapLonger(t *testing.T) {
 	leaked := map[string]string{}
 	for mode, data := range map[string]object{"rotate": {"overlap_period": "1h"}, "replace": {}} {
 		leaked[mode] = former.key(mode, nil)
-		failing.Inject(storetest.Fault{At: 1, Only: puts("key/")})
-		if a := former.send(logical.UpdateOperation, "incidents/"+mode, join2(data, object{"keys": mode, "mode": mode})); a.status != http.StatusInternalServerError {
-			t.Fatalf("a failure of storage is answered %v", a)
-		}
-		failing.Heal()
+		former.failsAt(failing, storetest.Fault{At: 1, Only: puts("key/")}, "incidents/"+mode, join2(data, object{"keys": mode, "mode": mode}))
 	}
 
 	m := newMountOn(t, former.memory, former.memory, clock.NewManual(former.clock.Now().Add(time.Minute)))
 	m.clock.Jump(jump)
-	if err := m.engineNow().tick(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, m.engineNow().tick(t.Context()))
 	eventually(t, "the other leaked key refused", func() bool { return m.code(leaked["replace"]) == "COMPROMISED" })
 	eventually(t, "the other incident done", func() bool { return m.read("incidents/replace")["state"] != "working" })
-	if state := m.read("incidents/rotate")["state"]; state != "working" {
-		t.Errorf("while the clock is wrong, the incident with an overlap becomes %v", state)
-	}
+	wantSome(t, "while the clock is wrong, the incident with an overlap becomes", m.read("incidents/rotate"), object{"state": "working"})
 	m.clock.Jump(-jump)
 	for range 4 {
 		m.clock.Advance(time.Minute)
-		if err := m.engineNow().tick(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		noErr(t, m.engineNow().tick(t.Context()))
 	}
 	eventually(t, "the incident done", func() bool { return m.read("incidents/rotate")["state"] != "working" })
 	m.wantCodes("VALID", leaked["rotate"])
@@ -139,16 +125,12 @@ func TestUnreadableWebhooksLeaveNoClientWithoutAKey(t *testing.T) {
 			if tt.tokens {
 				incident = object{"tokens": leaked, "mode": "replace"}
 			}
-			if a := m.send(logical.UpdateOperation, "incidents/i", incident); a.status != tt.status {
-				t.Errorf("the incident is answered %v", a)
-			}
+			m.answers(tt.status, logical.UpdateOperation, "incidents/i", incident)
 			if storage.Failed() == 0 {
 				t.Error("no webhook was read")
 			}
 			storage.Heal()
-			if err := m.engineNow().incidents.Sweep(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			noErr(t, m.engineNow().incidents.Sweep(t.Context()))
 			m.wantCodes("COMPROMISED", leaked)
 			i := m.read("incidents/i")
 			if got := fmt.Sprint(i["successors"], i["failed"]); got != "1 0" {

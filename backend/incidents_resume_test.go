@@ -24,9 +24,7 @@ func TestAResumedIncidentTouchesNothingMadeSince(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(object{"retrievable": false})
-			leaked := m.key("acme", nil)
+			m, leaked := acmeMount(t, object{"retrievable": false})
 			if i := m.write("incidents/i", object{"role": "r", "mode": "replace"}); number(t, i["failed"]) != 1 {
 				t.Fatalf("the incident is %v", i)
 			}
@@ -62,8 +60,6 @@ func TestAResumedIncidentEndsWhatFailed(t *testing.T) {
 	}
 	m.wantCodes("COMPROMISED VALID", first, second)
 	broken.Store(false)
-	if i := m.write("incidents/i", object{"action": "resume"}); number(t, i["failed"]) != 0 || number(t, i["done"]) != 2 {
-		t.Errorf("the resumed incident is %v", i)
-	}
+	wantSome(t, "the resumed incident", m.write("incidents/i", object{"action": "resume"}), object{"failed": 0, "done": 2})
 	m.wantCodes("COMPROMISED COMPROMISED", first, second)
 }

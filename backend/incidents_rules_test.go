@@ -91,23 +91,17 @@ func TestAnIncidentTouchesNothingMadeLater(t *testing.T) {
 	}
 	later = append(later, m.key("made-later", nil))
 	m.write("incidents/all", object{"action": "resume"})
-	if err := m.engineNow().incidents.Sweep(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, m.engineNow().incidents.Sweep(t.Context()))
 	for name, token := range before {
-		if code := m.code(token); code != "COMPROMISED" && name != removed {
-			t.Errorf("the leaked key of %s is %s", name, code)
+		if name != removed {
+			m.wantCodes("COMPROMISED", token)
 		}
 	}
 	for _, token := range later {
-		if code := m.code(token); code != "VALID" {
-			t.Errorf("what was made after the work began is %s", code)
-		}
+		m.wantCodes("VALID", token)
 	}
 	i := m.read("incidents/all")
-	if number(t, i["done"]) != keys-1 || number(t, i["successors"]) != keys-1-5 || number(t, i["failed"]) != 0 || number(t, i["percent"]) != 100 {
-		t.Errorf("the incident counts %v", i)
-	}
+	wantSome(t, "the incident", i, object{"done": keys - 1, "successors": keys - 1 - 5, "failed": 0, "percent": 100})
 }
 
 // TestTwoIncidentsAtOnceOverTheSameKeys checks that each key gets at most one successor
@@ -126,9 +120,7 @@ func TestTwoIncidentsAtOnceOverTheSameKeys(t *testing.T) {
 	}
 	all.Wait()
 	for _, token := range tokens {
-		if code := m.code(token); code != "COMPROMISED" {
-			t.Errorf("a leaked key is %s", code)
-		}
+		m.wantCodes("COMPROMISED", token)
 	}
 	for i := range 40 {
 		k := m.stored(m.keyID(fmt.Sprint("key-", i)))
@@ -142,9 +134,7 @@ func TestTwoIncidentsAtOnceOverTheSameKeys(t *testing.T) {
 // successor, because its role stores no keys and nobody could read it.
 func TestKeysThatNobodyCouldReadEndAllTheSame(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"retrievable": false})
-	leaked := m.key("acme", nil)
+	m, leaked := acmeMount(t, object{"retrievable": false})
 	preview := toJSON(m.write("incidents/i", object{"keys": "acme", "mode": "replace", "dry_run": true})["would"])
 	if !strings.Contains(preview, `"successor":false`) || !strings.Contains(preview, "rotate it, and hand over the key in the answer") ||
 		!strings.Contains(preview, `"why":"no use in the last 24 hours is known"`) {
@@ -154,41 +144,29 @@ func TestKeysThatNobodyCouldReadEndAllTheSame(t *testing.T) {
 	if m.code(leaked) != "COMPROMISED" || number(t, i["failed"]) != 1 || number(t, i["successors"]) != 0 || itemsOf(t, i)["ended"] != "passed" {
 		t.Errorf("the incident is %v", i)
 	}
-	if text := toJSON(i["failures"]); !strings.Contains(text, "acme") || !strings.Contains(text, "rotate it, and hand over the key in the answer") {
-		t.Errorf("the failures are %s", text)
-	}
+	wantSaid(t, "the failures", toJSON(i["failures"]), "acme", "rotate it, and hand over the key in the answer")
 	// Its client has no key now, so the incident waits until it has one.
 	told := func(when, want string) {
 		t.Helper()
-		if got := itemsOf(t, m.read("incidents/i")); got["told"] != want || got["adopted"] != want {
-			t.Errorf("%s told and adopted are %v, want %s", when, got, want)
-		}
+		m.wantItems(when, "i", map[string]string{"told": want, "adopted": want})
 	}
 	told("without a successor", "waiting")
 	successor := func(when, want string) {
 		t.Helper()
-		all, _ := m.request(logical.ReadOperation, "incidents/i", object{"affected": 1}).data["affected"].([]any)
-		if len(all) != 1 {
-			t.Fatalf("%s the affected keys are %v", when, all)
-		}
-		k := aMap(t, all[0])
+		k := m.onlyAffected("i")
 		if got := fmt.Sprint(k["successor"], " ", k["no_successor"]); !strings.HasPrefix(got, want) {
 			t.Errorf("%s the successor is %s, want %s", when, got, want)
 		}
 	}
 	successor("before a rotation by hand", "<nil> rotate it, and hand over the key in the answer")
-	if a := m.request(logical.UpdateOperation, "incidents/i", object{"action": "note", "keys": "acme"}); a.status != http.StatusBadRequest {
-		t.Errorf("that somebody was told of a key that there is not is answered %v", a)
-	}
+	m.answers(http.StatusBadRequest, logical.UpdateOperation, "incidents/i", object{"action": "note", "keys": "acme"})
 	next := m.rotate("acme", nil)
 	told("after a rotation by hand", "waiting")
 	successor("after a rotation by hand", "2 <nil>")
 	if i = m.write("incidents/i", object{"action": "resume"}); number(t, i["failed"]) != 0 || number(t, i["successors"]) != 1 {
 		t.Errorf("after a rotation by hand the incident is %v", i)
 	}
-	if code := m.code(next); code != "VALID" {
-		t.Fatalf("the successor is %s", code)
-	}
+	m.wantCodes("VALID", next)
 	m.tell()
 	told("with the successor in use", "passed")
 }
@@ -197,24 +175,18 @@ func TestKeysThatNobodyCouldReadEndAllTheSame(t *testing.T) {
 // wait for an overlap that it has ended itself, even if the clock was set back.
 func TestAnOverlapThatAnotherIncidentCutsShortHoldsNothingUp(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	m.write("incidents/first", object{"mode": "rotate", "keys": "acme", "overlap_period": "3h"})
 	m.write("incidents/worse", object{"mode": "end", "role": "r"})
 	m.clock.Jump(-time.Hour)
-	if a := m.send(logical.UpdateOperation, "incidents/worse", object{"action": "close", "force": true, "reason": "a drill"}); a.status != http.StatusOK {
-		t.Errorf("an incident without a version that is accepted cannot be closed: %v", a)
-	}
+	m.answers(http.StatusOK, logical.UpdateOperation, "incidents/worse", object{"action": "close", "force": true, "reason": "a drill"})
 }
 
 // TestNobodyHasTheKeyOfADeletedOne checks that after a deletion, the evidence says that the
 // key is gone, and not that its client has a new one.
 func TestNobodyHasTheKeyOfADeletedOne(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
 	m.ok(logical.DeleteOperation, "keys/acme", nil)
 	i := m.read("incidents/i")
@@ -241,14 +213,10 @@ func TestTokensComeAsTheyArePasted(t *testing.T) {
 	}
 	// The playbook for keys in a log quotes this answer.
 	long := strings.Repeat("another-token\n", 1001)
-	if a := m.request(logical.UpdateOperation, "incidents/long", object{"tokens": long, "mode": "end"}); !strings.Contains(a.errText, "tokens must be a list of at most 1000 texts") {
-		t.Errorf("1001 tokens are answered %v", a)
-	}
+	m.refused(badStatus, logical.UpdateOperation, "incidents/long", object{"tokens": long, "mode": "end"}, "tokens must be a list of at most 1000 texts")
 	// On a single line, commas separate the tokens.
 	one, two := m.key("one", nil), m.key("two", nil)
-	if opened := m.write("incidents/two", object{"tokens": one + ", " + two, "mode": "end"}); number(t, opened["versions"]) != 2 {
-		t.Errorf("of two tokens on a line the incident has ended %v", opened["versions"])
-	}
+	wantSome(t, "of two tokens on a line the incident has ended", m.write("incidents/two", object{"tokens": one + ", " + two, "mode": "end"}), object{"versions": 2})
 }
 
 // TestTheEdgeItemWaitsForEachVerifier checks that the item "edge" waits until every
@@ -256,9 +224,7 @@ func TestTokensComeAsTheyArePasted(t *testing.T) {
 // max_stale accepts nothing any more, and is not waited for.
 func TestTheEdgeItemWaitsForEachVerifier(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	follow := func(name string, at object) object {
 		at["verifier"], at["boot"], at["max_stale"] = name, "b", 600
 		return m.ok(logical.ReadOperation, "sync", at)
@@ -266,51 +232,34 @@ func TestTheEdgeItemWaitsForEachVerifier(t *testing.T) {
 	good := follow("good", object{})
 	follow("slow", object{})
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
-	edge := func() string { return itemsOf(t, m.read("incidents/i"))["edge"] }
-	if edge() != "waiting" {
-		t.Error("nobody has asked since the keys were ended, and the edge counts as safe")
-	}
+	waits, passes := map[string]string{"edge": "waiting"}, map[string]string{"edge": "passed"}
+	m.wantItems("nobody has asked since the keys were ended", "i", waits)
 	for range 2 { // the first answer names the change, and the next question shows that it has arrived
 		good = follow("good", object{"epoch": good["epoch"], "seq": good["seq"]})
 	}
-	if edge() != "waiting" {
-		t.Error("one verifier has not asked, and the edge counts as safe")
-	}
+	m.wantItems("one verifier has not asked", "i", waits)
 	m.clock.Advance(11 * time.Minute)
-	if edge() != "passed" {
-		t.Errorf("a verifier that is silent for longer than it may accept anything holds the incident up: %v", m.read("incidents/i")["checklist"])
-	}
+	m.wantItems("it is silent for longer than it may accept anything", "i", passes)
 	// That stays so after a restart, which forgets what each verifier has followed.
-	if err := m.engineNow().incidents.Tick(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	noErr(t, m.engineNow().incidents.Tick(t.Context()))
 	follow("good", object{"epoch": good["epoch"], "seq": good["seq"]})
 	m.flush()
-	if state := itemsOf(t, m.reopen().read("incidents/i"))["edge"]; state != "passed" {
-		t.Errorf("after a restart, the edge that was safe is %s", state)
-	}
+	m.reopen().wantItems("after a restart", "i", passes)
 	// A restart does not make the edge safe, either.
 	m.write("incidents/two", object{"keys": "acme", "mode": "replace"})
 	follow("good", object{"epoch": good["epoch"], "seq": good["seq"]})
 	m.flush()
-	next := m.reopen()
-	if state := itemsOf(t, next.read("incidents/two"))["edge"]; state != "waiting" {
-		t.Errorf("after a restart, of which no verifier knows, the edge is %s", state)
-	}
+	m.reopen().wantItems("after a restart, of which no verifier knows", "two", waits)
 }
 
 // TestNamesOfAnIncidentMayComeAsAFile checks that names can come from a file, as with
 // "vault write keys=- <FILE", also from one that Windows has saved with a byte-order mark.
 func TestNamesOfAnIncidentMayComeAsAFile(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	m.key("globex", nil)
 	const file = "\ufeffacme\r\n\nglobex\n"
-	if opened := m.write("incidents/i", object{"keys": file, "mode": "replace"}); number(t, opened["successors"]) != 2 {
-		t.Errorf("the incident is %v", opened)
-	}
+	wantSome(t, "the incident", m.write("incidents/i", object{"keys": file, "mode": "replace"}), object{"successors": 2})
 	if noted := m.write("incidents/i", object{"keys": file, "action": "note"}); itemsOf(t, noted)["told"] != "passed" {
 		t.Errorf("after both were noted the checklist is %v", noted["checklist"])
 	}
@@ -344,9 +293,7 @@ func TestADecisionIgnoresNothing(t *testing.T) {
 	refused("i", object{"action": "note", "reason": "x", "force": true}, "force is for action=close")
 
 	decided := m.write("incidents/i", object{"keys": "globex,acme", "mode": "rotate", "overlap_period": "1h", "quiet_period": "2h", "reference": "T-1"})
-	if number(t, decided["done"]) != 2 || number(t, decided["quiet_period"]) != 7200 || decided["reference"] != "T-1" {
-		t.Errorf("decided, the incident is %v", decided)
-	}
+	wantSome(t, "decided, the incident", decided, object{"done": 2, "quiet_period": 7200, "reference": "T-1"})
 	// Whoever got no answer asks again. Asking for something else is no repetition.
 	same := object{"keys": "acme,globex", "mode": "rotate", "overlap_period": "1h"}
 	if a := m.request(logical.UpdateOperation, "incidents/i", join2(same, object{"reason": "another"})); a.status != http.StatusOK || len(a.warnings) != 1 {
@@ -355,9 +302,7 @@ func TestADecisionIgnoresNothing(t *testing.T) {
 	for _, other := range []object{{"overlap_period": "10m"}, {"quiet_period": "1h"}, {"overlap_scopes": ""}} {
 		m.refused(badStatus, logical.UpdateOperation, "incidents/i", join2(same, other), "was decided before")
 	}
-	if noted := m.write("incidents/i", object{"action": "note", "reason": "x", "reference": "T-2"}); noted["reference"] != "T-2" {
-		t.Errorf("the reference of a note is ignored: %v", noted["reference"])
-	}
+	wantSome(t, "the reference of a note is ignored", m.write("incidents/i", object{"action": "note", "reason": "x", "reference": "T-2"}), object{"reference": "T-2"})
 }
 
 // TestALeakPromotesNoKeyThatNobodyCanClaim checks what takes the place of a leaked version if the
@@ -370,9 +315,7 @@ func TestALeakPromotesNoKeyThatNobodyCanClaim(t *testing.T) {
 			t.Parallel()
 			m, b := newMount(t), newInbox(t)
 			m.claimHook(b, nil)
-			role := unkept()
-			role["activation_delay"] = "50m"
-			m.role(role)
+			m.role(join2(unkept(), object{"activation_delay": "50m"}))
 			leaked := map[string]string{}
 			for _, name := range []string{"acme", "globex"} {
 				leaked[name] = m.key(name, nil)
@@ -398,15 +341,11 @@ func TestALeakPromotesNoKeyThatNobodyCanClaim(t *testing.T) {
 				t.Errorf("the incident has made and failed to make %s successors, want %s", got, want)
 			}
 			if lost {
-				if text := toJSON(i["failures"]); !strings.Contains(text, "rotate it, and hand over the key in the answer") {
-					t.Errorf("the failures are %s", text)
-				}
+				wantSaid(t, "the failures", toJSON(i["failures"]), "rotate it, and hand over the key in the answer")
 				m.wantStates("acme", "compromised retired")
 				m.wantCodes("VALID", m.rotate("acme", nil)) // as it says
 				m.tell()
-				if got := itemsOf(t, m.read("incidents/i")); got["adopted"] != "passed" {
-					t.Errorf("with the next version in use, the checklist is %v", got)
-				}
+				m.wantItems("with the next version in use", "i", map[string]string{"adopted": "passed"})
 			}
 
 			revoked := m.write("revoke/globex", object{"version": 1, "compromised": true, "rotate": true})
@@ -422,17 +361,13 @@ func TestALeakPromotesNoKeyThatNobodyCanClaim(t *testing.T) {
 // although it goes on asking.
 func TestTheEdgeItemWaitsForProgramsWithoutAName(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	ask := func() { m.write("lookup", object{"key_ids": m.keyID("acme")}) }
 	ask()
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
 	for minute := range 12 {
 		want := map[bool]string{true: "waiting", false: "passed"}[minute <= 10] // the keys ended a moment after the request
-		if i := m.read("incidents/i"); itemsOf(t, i)["edge"] != want {
-			t.Errorf("%d minutes later the edge is not %s: %s", minute, want, evidenceOfItem(t, i, "edge"))
-		}
+		m.wantItems(fmt.Sprint(minute, " minutes later"), "i", map[string]string{"edge": want})
 		ask()
 		m.clock.Advance(time.Minute)
 	}
@@ -444,9 +379,7 @@ func TestTheEdgeItemWaitsForProgramsWithoutAName(t *testing.T) {
 func TestARotationCanBeClosedOnceItsOldVersionsHaveEnded(t *testing.T) {
 	t.Parallel()
 	for _, affected := range []object{{"keys": "acme,globex"}, {"role": "r"}} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "1h"})
-		m.key("acme", nil)
+		m, _ := acmeMount(t, object{"overlap_period": "1h"})
 		m.key("globex", nil)
 		m.write("incidents/i", join2(affected, object{"mode": "rotate", "overlap_period": "3h"}))
 		closing := object{"action": "close", "force": true, "reason": "a drill"}
@@ -466,9 +399,7 @@ func TestARotationCanBeClosedOnceItsOldVersionsHaveEnded(t *testing.T) {
 func TestTheEdgeItemWaitsAfterAnEarlyEnd(t *testing.T) {
 	t.Parallel()
 	for minutes, want := range map[time.Duration]string{0: "waived", 8: "waived", 9: "passed"} {
-		m := newMount(t)
-		m.role(nil)
-		m.key("acme", nil)
+		m, _ := acmeMount(t, nil)
 		m.write("incidents/i", object{"keys": "acme", "mode": "rotate", "overlap_period": "3h"})
 		m.clock.Advance(59 * time.Minute)
 		m.write("lookup", object{"key_ids": m.keyID("acme")})

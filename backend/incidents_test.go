@@ -5,7 +5,6 @@ package backend
 import (
 	"fmt"
 	"net/http"
-	"strings"
 	"testing"
 	"time"
 
@@ -35,22 +34,14 @@ func itemsOf(t tester, incident object) map[string]string {
 // left until nobody has to do anything.
 func TestALeakedKeyIsReplacedWhenTheCreationAnswers(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "rollback_window": "24h"})
-	leaked := m.key("acme", nil)
+	m, leaked := acmeMount(t, object{"overlap_period": "1h", "rollback_window": "24h"})
 	m.rotate("acme", nil) // the leaked version is still accepted
 	current := text(t, m.read("static-creds/acme")["api_key"])
 	m.tell()
 
 	opened := m.write("incidents/leak-1", object{"tokens": []any{leaked, current}, "mode": "replace", "reason": "in a public repository", "reference": "SEC-12"})
-	for _, token := range []string{leaked, current} {
-		if code := m.code(token); code != "COMPROMISED" {
-			t.Errorf("a leaked key is %v when the creation has answered", code)
-		}
-	}
-	if opened["state"] != "waiting" || number(t, opened["versions"]) != 2 || number(t, opened["successors"]) != 1 {
-		t.Errorf("the answer is %v", opened)
-	}
+	m.wantCodes("COMPROMISED COMPROMISED", leaked, current)
+	wantSome(t, "the answer", opened, object{"state": "waiting", "versions": 2, "successors": 1})
 	want := map[string]string{"ended": "passed", "edge": "passed", "told": "waiting", "adopted": "waiting", "quiet": "waiting"}
 	if got := itemsOf(t, m.read("incidents/leak-1")); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("the checklist is %v, want %v", got, want)
@@ -59,45 +50,27 @@ func TestALeakedKeyIsReplacedWhenTheCreationAnswers(t *testing.T) {
 	// Its client reads the new key, and uses it.
 	next := text(t, m.read("static-creds/acme")["api_key"])
 	m.tell()
-	if got := itemsOf(t, m.read("incidents/leak-1")); got["told"] != "passed" || got["adopted"] != "waiting" {
-		t.Errorf("after the new key was read the checklist is %v", got)
-	}
-	if code := m.code(next); code != "VALID" {
-		t.Fatalf("the successor is %v", code)
-	}
+	m.wantItems("after the new key was read", "leak-1", map[string]string{"told": "passed", "adopted": "waiting"})
+	m.wantCodes("VALID", next)
 	m.tell()
-	if got := itemsOf(t, m.read("incidents/leak-1")); got["adopted"] != "passed" {
-		t.Errorf("after the new key was used the checklist is %v", got)
-	}
+	m.wantItems("after the new key was used", "leak-1", map[string]string{"adopted": "passed"})
 
 	// If somebody tries the old key, the quiet time starts again.
 	m.pass(20 * time.Hour)
 	m.code(leaked)
-	if evidence := toJSON(m.read("incidents/leak-1")["checklist"]); !strings.Contains(evidence, "tried last at") {
-		t.Errorf("that the old key was tried just now is not told: %s", evidence)
-	}
+	wantSaid(t, "that the old key was tried just now is not told", toJSON(m.read("incidents/leak-1")["checklist"]), "tried last at")
 	m.engineTick()
 	m.pass(5 * time.Hour)
-	if got := itemsOf(t, m.read("incidents/leak-1")); got["quiet"] != "waiting" {
-		t.Errorf("5h after the old key was tried the checklist is %v", got)
-	}
+	m.wantItems("5h after the old key was tried", "leak-1", map[string]string{"quiet": "waiting"})
 	m.pass(20 * time.Hour)
 	m.engineTick()
-	if got := m.read("incidents/leak-1"); got["state"] != "completed" {
-		t.Errorf("in the end the incident is %v", got)
-	}
-	if closed := m.write("incidents/leak-1", object{"action": "close"}); closed["state"] != "closed" {
-		t.Errorf("closed it is %v", closed)
-	}
-	if a := m.send(logical.UpdateOperation, "incidents/leak-1", object{"action": "note", "reason": "x"}); a.status != http.StatusBadRequest {
-		t.Errorf("a closed incident is changed: %v", a)
-	}
+	wantSome(t, "in the end the incident", m.read("incidents/leak-1"), object{"state": "completed"})
+	wantSome(t, "closed", m.write("incidents/leak-1", object{"action": "close"}), object{"state": "closed"})
+	m.answers(http.StatusBadRequest, logical.UpdateOperation, "incidents/leak-1", object{"action": "note", "reason": "x"})
 }
 
 // engineTick does the periodic work of incidents.
 func (m *mount) engineTick() {
 	m.t.Helper()
-	if err := m.engineNow().incidents.Tick(m.t.Context()); err != nil {
-		m.t.Fatal(err)
-	}
+	noErr(m.t, m.engineNow().incidents.Tick(m.t.Context()))
 }

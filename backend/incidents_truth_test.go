@@ -36,9 +36,7 @@ func TestASecondIncidentWaitsForTheSameOverlap(t *testing.T) {
 		"its name":       func(string) object { return object{"keys": "acme"} },
 		"its role":       func(string) object { return object{"role": "r"} },
 	} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "1h"})
-		leaked := m.key("acme", nil)
+		m, leaked := acmeMount(t, object{"overlap_period": "1h"})
 		open := func(id, overlap string) object {
 			return m.write("incidents/"+id, join2(about(leaked), object{"mode": "rotate", "overlap_period": overlap, "quiet_period": "1s"}))
 		}
@@ -46,14 +44,9 @@ func TestASecondIncidentWaitsForTheSameOverlap(t *testing.T) {
 		if would := m.write("incidents/two", join2(about(leaked), object{"mode": "rotate", "overlap_period": "5m", "dry_run": true}))["would"]; len(list(t, would)) != 1 {
 			t.Errorf("%s: a leaked key that is accepted does not count: %v", name, would)
 		}
-		if two := open("two", "5m"); number(t, two["done"]) != 1 {
-			t.Errorf("%s: the second incident is %v", name, two)
-		}
+		wantSome(t, name, open("two", "5m"), object{"done": 1})
 		for _, id := range []string{"one", "two"} {
-			if why, end := evidenceOfItem(t, m.read("incidents/"+id), "ended"),
-				clock.Stamp(m.clock.Now().Add(5*time.Minute)); !strings.Contains(why, "accepted until "+end) {
-				t.Errorf("%s: the incident %s says %q, and the version ends at %s", name, id, why, end)
-			}
+			wantSaid(t, name, evidenceOfItem(t, m.read("incidents/"+id), "ended"), "accepted until "+clock.Stamp(m.clock.Now().Add(5*time.Minute)))
 		}
 		waits, passes := map[string]string{"ended": "waiting", "edge": "waiting", "quiet": "waiting"}, map[string]string{"ended": "passed", "edge": "passed"}
 		m.wantCodes("VALID", leaked)
@@ -73,9 +66,7 @@ func TestASecondIncidentWaitsForTheSameOverlap(t *testing.T) {
 // would accept it for longer.
 func TestALongerOverlapChangesNothing(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	leaked := m.key("acme", nil)
+	m, leaked := acmeMount(t, object{"overlap_period": "1h"})
 	m.write("incidents/one", object{"mode": "rotate", "overlap_period": "5m", "tokens": leaked})
 	events := len(m.stored(m.keyID("acme")).History)
 	m.write("incidents/two", object{"mode": "rotate", "overlap_period": "1h", "tokens": leaked})
@@ -92,9 +83,7 @@ func TestALongerOverlapChangesNothing(t *testing.T) {
 func TestEachIncidentSeesWhoTriesTheKey(t *testing.T) {
 	t.Parallel()
 	for name, first := range map[string]string{"the first has ended it": "replace", "the second has": "decide"} {
-		m := newMount(t)
-		m.role(nil)
-		leaked := m.key("acme", nil)
+		m, leaked := acmeMount(t, nil)
 		about := object{"tokens": leaked, "mode": first, "quiet_period": "8s"}
 		if first == "decide" {
 			delete(about, "quiet_period")
@@ -110,9 +99,7 @@ func TestEachIncidentSeesWhoTriesTheKey(t *testing.T) {
 			m.write("verify", object{fieldAPIKey: leaked, fieldSource: "gw-1"})
 			m.engineTick()
 			for _, id := range []string{"one", "two"} {
-				if why := evidenceOfItem(t, m.read("incidents/"+id), "quiet"); !strings.Contains(why, "the old key of acme was tried last at") || !strings.Contains(why, "passes at") {
-					t.Errorf("%s, %s: the incident %s says %q", name, when, id, why)
-				}
+				wantSaid(t, name+", "+when, evidenceOfItem(t, m.read("incidents/"+id), "quiet"), "the old key of acme was tried last at", "passes at")
 			}
 		}
 		tried("tried once")
@@ -130,9 +117,7 @@ func TestReplaceAfterEndMakesAKey(t *testing.T) {
 		"keys":   func(string) object { return object{"keys": "acme"} },
 	} {
 		for _, reason := range []string{"a leak", "the contract has ended"} {
-			m := newMount(t)
-			m.role(nil)
-			leaked := m.key("acme", nil)
+			m, leaked := acmeMount(t, nil)
 			if reason == "a leak" {
 				m.write("incidents/one", object{"tokens": leaked, "mode": "end"})
 			} else {
@@ -162,9 +147,7 @@ func TestReplaceAfterEndMakesAKey(t *testing.T) {
 // has the current one, and no longer counts a client whose new key has leaked as well.
 func TestClientsNeedTheCurrentKey(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	leaked := m.key("acme", nil)
+	m, leaked := acmeMount(t, object{"overlap_period": "1h"})
 	m.rotate("acme", nil)
 	m.write("incidents/one", object{"tokens": leaked, "mode": "replace"})
 	waits, passes := map[string]string{"told": "waiting", "adopted": "waiting"}, map[string]string{"told": "passed", "adopted": "passed"}
@@ -186,26 +169,21 @@ func TestWhoReplacesAKeyTwiceIsWarned(t *testing.T) {
 	t.Parallel()
 	revoke := object{"all": true, "compromised": true, "rotate": true}
 	for _, tt := range []struct {
-		path         string
-		data, second object
+		path string
+		data object
 	}{
-		{"incidents/", object{"keys": "acme", "mode": "replace"}, nil},
-		{"incidents/", object{"keys": "acme", "mode": "rotate", "overlap_period": "1h"}, nil},
-		{"incidents/", object{"role": "r", "mode": "replace"}, nil},
-		{"revoke/acme", revoke, nil},
+		{"incidents/", object{"keys": "acme", "mode": "replace"}},
+		{"incidents/", object{"keys": "acme", "mode": "rotate", "overlap_period": "1h"}},
+		{"incidents/", object{"role": "r", "mode": "replace"}},
+		{"revoke/acme", revoke},
 	} {
-		m := newMount(t)
-		m.role(nil)
-		m.key("acme", nil)
+		m, _ := acmeMount(t, nil)
 		ask := func(id string, more object) string {
 			path := tt.path
 			if path == "incidents/" {
 				path += id
 			}
-			a := m.request(logical.UpdateOperation, path, join2(tt.data, more))
-			if a.status != http.StatusOK {
-				t.Fatalf("%s %v is answered %v", path, tt.data, a)
-			}
+			a := m.answers(http.StatusOK, logical.UpdateOperation, path, join2(tt.data, more))
 			return strings.Join(a.warnings, "\n")
 		}
 		if said := ask("one", nil); strings.Contains(said, "needs another one") || strings.Contains(said, "need another one") {
@@ -236,9 +214,7 @@ func TestAnIncidentNoticesAnEarlyEnd(t *testing.T) {
 		"deleted":                   func(m *mount) { m.remove("keys/acme") },
 		"ended by time":             func(m *mount) { m.clock.Advance(time.Hour) },
 	} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "1h"})
-		m.key("acme", nil)
+		m, _ := acmeMount(t, object{"overlap_period": "1h"})
 		m.write("incidents/one", object{"keys": "acme", "mode": "rotate", "overlap_period": "1h"})
 		m.wantItems("before that", "one", map[string]string{"ended": "waiting", "edge": "waiting"})
 		m.clock.Advance(time.Minute)
@@ -254,18 +230,14 @@ func TestAnIncidentNoticesAnEarlyEnd(t *testing.T) {
 // incident names the person and waits for the new end, also after a crash.
 func TestWhoExtendsALeakedVersionIsWarned(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "max_overlap_period": "24h"})
-	m.key("acme", nil)
+	m, _ := acmeMount(t, object{"overlap_period": "1h", "max_overlap_period": "24h"})
 	m.key("other", nil)
 	m.rotate("other", nil)
 	for id, overlap := range map[string]string{"one": "10m", "two": "20m"} {
 		m.write("incidents/"+id, object{"keys": "acme", "mode": "rotate", "overlap_period": overlap})
 	}
-	a := m.request(logical.UpdateOperation, "extend/acme", object{"version": 1, "overlap_period": "50m"})
-	if said := strings.Join(a.warnings, "\n"); a.status != http.StatusOK || !strings.Contains(said, "version 1 has leaked (incident ") {
-		t.Errorf("the answer is %v", a)
-	}
+	a := m.answers(http.StatusOK, logical.UpdateOperation, "extend/acme", object{"version": 1, "overlap_period": "50m"})
+	m.wantWarning(a, "version 1 has leaked (incident ")
 	if a := m.request(logical.UpdateOperation, "extend/other", object{"version": 1, "overlap_period": "2h"}); len(a.warnings) > 0 {
 		t.Errorf("another version is extended with the warnings %v", a.warnings)
 	}
@@ -274,9 +246,7 @@ func TestWhoExtendsALeakedVersionIsWarned(t *testing.T) {
 		m.clock.Advance(30 * time.Minute)
 		for _, id := range []string{"one", "two"} {
 			m.wantItems("30 minutes later", id, map[string]string{"ended": "waiting"})
-			if lines := toJSON(m.read("incidents/" + id)["timeline"]); !strings.Contains(lines, `"actor":"token-tester"`) || !strings.Contains(lines, "extended the leaked version 1 of acme") {
-				t.Errorf("the timeline is %s", lines)
-			}
+			wantSaid(t, "the timeline", toJSON(m.read("incidents/" + id)["timeline"]), `"actor":"token-tester"`, "extended the leaked version 1 of acme")
 		}
 	}
 }
@@ -288,9 +258,7 @@ func TestAnInterruptedIncidentNeedsNoTick(t *testing.T) {
 	former, failing := leakyMount(t)
 	former.role(nil)
 	leaked := former.key("acme", nil)
-	failing.Inject(storetest.Fault{At: 1, Only: puts("key/")})
-	former.send(logical.UpdateOperation, "incidents/i", object{"keys": "acme", "mode": "replace"})
-	failing.Heal()
+	former.failsAt(failing, storetest.Fault{At: 1, Only: puts("key/")}, "incidents/i", object{"keys": "acme", "mode": "replace"})
 	former.wantCodes("VALID", leaked)
 
 	m := newMountOn(t, former.memory, former.memory, clock.NewManual(former.clock.Now()))
@@ -321,9 +289,7 @@ func (m *mount) interrupted() *mount {
 // sweepIncidents does all the work that there is for incidents, and what a tick does.
 func (m *mount) sweepIncidents() {
 	m.t.Helper()
-	if err := m.engineNow().incidents.Sweep(m.t.Context()); err != nil {
-		m.t.Fatal(err)
-	}
+	noErr(m.t, m.engineNow().incidents.Sweep(m.t.Context()))
 	m.engineTick()
 }
 
@@ -362,9 +328,7 @@ func TestAnIncidentThatIsClosedAtOnceWasCompleted(t *testing.T) {
 	m.client("acme")
 	m.clock.Advance(11 * time.Second)
 	closed := m.write("incidents/i", object{"action": "close"})
-	if closed["state"] != "closed" || closed["completed_time"] != clock.Stamp(m.clock.Now()) {
-		t.Errorf("closed, the incident is %v", closed)
-	}
+	wantSome(t, "closed, the incident", closed, object{"state": "closed", "completed_time": clock.Stamp(m.clock.Now())})
 	b.wait(t, "the completion", func(p arrival) bool { return p.kind == "incident.completed" })
 }
 
@@ -394,9 +358,7 @@ func TestARestartChangesNoTimeline(t *testing.T) {
 // a key ended that was deleted since.
 func TestADeletedKeyOfARoleHasEndedLate(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := acmeMount(t, nil)
 	m.write("incidents/i", object{"role": "r", "mode": "rotate", "overlap_period": "1h", "quiet_period": "30m"})
 	m.clock.Advance(40 * time.Minute)
 	m.write("lookup", object{"key_ids": m.keyID("acme")}) // by a program that may remember the answer

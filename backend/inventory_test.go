@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
@@ -85,25 +84,18 @@ func TestInventoryTellsWhatEachKeyTells(t *testing.T) {
 		t.Fatalf("the inventory has %v", got)
 	}
 	for name, row := range all {
-		if row[fieldState] != want[name] {
-			t.Errorf("%s is %v, want %s", name, row[fieldState], want[name])
-		}
 		key := m.read("keys/" + name)
-		var accepted []int
+		accepted := []int{}
 		for _, v := range slices.Backward(versions(t, key)) {
 			if s := v[fieldState]; s == "active" || s == "retiring" || s == "pending" {
 				accepted = append(accepted, number(t, v[fieldVersion]))
 			}
 		}
-		if !same(row["accepted_versions"], append([]int{}, accepted...)) {
-			t.Errorf("%s: accepted versions %v, want %v", name, row["accepted_versions"], accepted)
-		}
+		wantSome(t, name, row, object{fieldState: want[name], "accepted_versions": accepted})
 		for _, field := range []string{
 			fieldKeyID, fieldRole, fieldState, fieldEnabled, "imported", "created_time", fieldCreatedBy, fieldExpireTime, "current_version", fieldLastRotation, fieldNextRotation, fieldScopes, fieldMetadata,
 		} {
-			if !same(row[field], key[field]) {
-				t.Errorf("%s: %s is %v in the inventory and %v at the key", name, field, row[field], key[field])
-			}
+			wantSome(t, name+" beside the key", row, object{field: key[field]})
 		}
 		for field := range row {
 			if key[field] == nil && field != "planned" && field != "accepted_versions" && field != "collected" && field != "current_imported" {
@@ -116,16 +108,12 @@ func TestInventoryTellsWhatEachKeyTells(t *testing.T) {
 		t.Errorf("current_imported: %v of a key of the engine, %v of an imported one", all["acme"]["current_imported"], all["brought"]["current_imported"])
 	}
 	m.rotate("brought", nil)
-	if row := m.inventoryOf(nil)["brought"]; row["current_imported"] != false || row["imported"] != true {
-		t.Errorf("current_imported is %v after the rotation", row["current_imported"])
-	}
+	wantSome(t, "current_imported", m.inventoryOf(nil)["brought"], object{"current_imported": false, "imported": true})
 }
 
 func TestInventoryPagesHaveEachKeyOnce(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
+	m, counting := countedMount(t)
 	want := map[string][]string{}
 	for role, n := range map[string]int{"empty": 0, "few": 3, "some": 150, "large": 3000} {
 		m.write("roles/"+role, nil)
@@ -218,9 +206,7 @@ func TestInventoryShowsDamagedKeysAndGoesOn(t *testing.T) {
 
 func TestInventoryTellsTheUseOfKeys(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
+	m, counting := countedMount(t)
 	m.role(object{"overlap_period": "1h"})
 	old := map[string]string{}
 	unused := map[string]bool{}
@@ -250,21 +236,14 @@ func TestInventoryTellsTheUseOfKeys(t *testing.T) {
 		case unused[name]:
 			want = nil
 		}
-		if row["last_used_time"] != want {
-			t.Errorf("%s was last used at %v, want %v", name, row["last_used_time"], want)
-		}
 		health := any(nil)
 		if name == "k01" {
 			health = m.read("rollovers/k01")["health"]
 		}
-		if row["health"] != health {
-			t.Errorf("the health of %s is %v, want %v", name, row["health"], health)
-		}
+		wantSome(t, name, row, object{"last_used_time": want, "health": health})
 	}
 	for _, row := range m.inventoryOf(nil) {
-		if row["last_used_time"] != nil || row["health"] != nil {
-			t.Errorf("unasked, the inventory tells the use: %v", row)
-		}
+		wantSome(t, "unasked, the inventory tells the use", row, object{"last_used_time": nil, "health": nil})
 	}
 }
 

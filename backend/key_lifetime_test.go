@@ -23,7 +23,7 @@ func TestHistorySaysWhoWasDisabledAndWhy(t *testing.T) {
 	m.ok(logical.UpdateOperation, "keys/acme", object{"role": "r", "reason": "contract 4711"})
 	last := func(want string) {
 		t.Helper()
-		e := aMap(t, list(t, m.read("history/acme")["transitions"])[0])
+		e := m.transitions("acme")[0]
 		if got := fmt.Sprint(e["type"], ": ", e["detail"], " because ", e["reason"]); got != want {
 			t.Errorf("the history says %q, want %q", got, want)
 		}
@@ -54,14 +54,9 @@ func TestADisabledRoleSaysByWhomAndWhy(t *testing.T) {
 	m.role(nil)
 	m.write("roles/r", object{"enabled": false, "reason": "the log was public"})
 	m.wantWarning(m.request(logical.UpdateOperation, "roles/r", object{"overlap_period": "1h", "reason": "another one"}), "reason is not recorded")
-	if r := m.read("roles/r"); fmt.Sprint(r["disabled_by"], r["disabled_time"], r["disabled_reason"]) != fmt.Sprint(m.display, clock.Stamp(epoch),
-		"the log was public") {
-		t.Errorf("the disabled role is %v", r)
-	}
+	wantSome(t, "the disabled role", m.read("roles/r"), object{"disabled_by": m.display, "disabled_time": clock.Stamp(epoch), "disabled_reason": "the log was public"})
 	m.write("roles/r", object{"enabled": true})
-	if r := m.read("roles/r"); r["disabled_by"] != nil {
-		t.Errorf("the enabled role is %v", r)
-	}
+	wantSome(t, "the enabled role", m.read("roles/r"), object{"disabled_by": nil})
 }
 
 // TestAKeyWhoseVersionsWereAllEndedSaysSo checks that ended shows that all versions of a
@@ -84,18 +79,14 @@ func TestAKeyWhoseVersionsWereAllEndedSaysSo(t *testing.T) {
 			v2 := m.rotate("acme", nil)
 			for _, data := range end {
 				m.ok(logical.UpdateOperation, "keys/acme", declared)
-				if m.read("keys/acme")["ended"] != false {
-					t.Error("it has ended while a version is accepted")
-				}
+				wantSome(t, "while a version is accepted", m.read("keys/acme"), object{"ended": false})
 				m.write("revoke/acme", data)
 			}
 			if end == nil {
 				m.clock.Advance(48 * time.Hour)
 			}
 			codes := m.code(v1) + " " + m.code(v2)
-			if k := m.read("keys/acme"); k["ended"] != true || k["enabled"] != true {
-				t.Errorf("the key is %v", k)
-			}
+			wantSome(t, "the key", m.read("keys/acme"), object{"ended": true, "enabled": true})
 			m.refused(badStatus, logical.UpdateOperation, "keys/acme", declared, "ended", "rotate/acme")
 			m.ok(logical.PatchOperation, "keys/acme", object{"ended": true, "custom_metadata": object{"a": "b"}})
 			m.wantCodes(codes, v1, v2)
