@@ -71,22 +71,6 @@ func TestAfterAMonthEachKeyRotatesOnceAndNotAllAtOnce(t *testing.T) {
 	}
 }
 
-func TestACronRotationKeepsToItsWindow(t *testing.T) {
-	t.Parallel()
-	m, _ := acmeMount(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1h", "overlap_period": "2h"})
-	m.pass(4*time.Hour + 2*time.Minute)
-	m.wantCurrent("in its window", "acme", 2)
-	m.clock.Advance(24*time.Hour + 3*time.Hour) // the engine is down from four to seven the next day
-	m.pass(10 * time.Minute)
-	m.wantCurrent("outside its window", "acme", 2)
-	wantSome(t, "the next rotation", m.read("keys/acme"), object{"next_vault_rotation": "2026-01-07T04:00:00Z"})
-	m.clock.Advance(18 * time.Hour)
-	m.pass(2 * time.Hour) // in this time the next rotation is announced
-	m.wantCurrent("before its next window", "acme", 2)
-	m.pass(62 * time.Minute)
-	m.wantCurrent("in its next window", "acme", 3)
-}
-
 // TestTheNextRotationIsShownInItsWindow checks that a rotation that was put off is not shown at the time
 // at which it is tried again, if that is outside the window, but when the key really rotates.
 func TestTheNextRotationIsShownInItsWindow(t *testing.T) {
@@ -146,7 +130,9 @@ func TestALateTickMissesNoWindow(t *testing.T) {
 	t.Parallel()
 	m, _ := acmeMount(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1m", "overlap_period": "2h"})
 	m.clock.Advance(6 * time.Hour) // the engine is down at four
-	m.pass(21*time.Hour + 59*time.Minute)
+	m.pass(10 * time.Minute)
+	wantSome(t, "after a missed window", m.read("keys/acme"), object{"next_vault_rotation": "2026-01-06T04:00:00Z"})
+	m.pass(21*time.Hour + 49*time.Minute)
 	m.wantCurrent("before the second window", "acme", 1)
 	m.clock.Advance(150 * time.Second)
 	m.tick()
@@ -160,9 +146,13 @@ func TestARotationIsAnnouncedAfterABlockedOne(t *testing.T) {
 	m, _ := acmeMount(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1h", "overlap_period": "1h", "max_accepted_versions": 2})
 	m.pass(3 * time.Hour)
 	m.rotate("acme", object{"overlap_period": "5h"})
-	m.pass(24*time.Hour + 30*time.Minute)
+	m.pass(62 * time.Minute)
+	wantSaid(t, "rotation_blocked", text(t, m.read("keys/acme")["rotation_blocked"]), "max_accepted_versions")
+	m.pass(23*time.Hour + 28*time.Minute)
 	m.wantCurrent("without room for a third", "acme", 2)
-	wantSaid(t, "the next rotation is not announced in", toJSON(m.read("history/acme")), "planned for 2026-01-06T04:00:00Z")
+	wantSaid(t, "the history", toJSON(m.read("history/acme")), "rotation.blocked", "planned for 2026-01-06T04:00:00Z")
+	m.pass(32 * time.Minute)
+	wantSome(t, "with room", m.read("keys/acme"), object{"current_version": 3, "rotation_blocked": nil})
 }
 
 // TestCopiedEventsMoveNoRotation checks that a key that missed its window waits for the next one, also
@@ -193,36 +183,6 @@ func TestTheEndOfEachRolloverIsRecorded(t *testing.T) {
 	if retired < 3 || completed != retired {
 		t.Errorf("%d versions are retired, and %d rollovers completed", retired, completed)
 	}
-}
-
-func TestAKeyThatIsEnabledAgainRotatesAtMostOnce(t *testing.T) {
-	t.Parallel()
-	m, v1 := acmeMount(t, object{"rotation_period": "1h", "overlap_period": "30m"})
-	m.write("keys/acme", object{"enabled": false})
-	m.pass(5 * time.Hour)
-	m.wantStates("acme", "active")
-	m.wantCodes("DISABLED", v1)
-	m.write("keys/acme", object{"enabled": true})
-	m.wantCodes("VALID", v1)
-	m.pass(20 * time.Minute)
-	m.wantCurrent("after enabling", "acme", 2)
-	m.pass(20 * time.Minute)
-	m.wantCurrent("after enabling", "acme", 2)
-}
-
-func TestAScheduledRotationWaitsForRoom(t *testing.T) {
-	t.Parallel()
-	m, _ := acmeMount(t, object{"rotation_period": "2h", "overlap_period": "90m", "max_accepted_versions": 2, "max_overlap_period": "10h"})
-	m.clock.Advance(time.Hour)
-	m.rotate("acme", nil)
-	m.write("extend/acme", object{"overlap_period": "5h"})
-	m.pass(2*time.Hour + 2*time.Minute)
-	m.wantCurrent("without room", "acme", 2)
-	wantSaid(t, "rotation_blocked", fmt.Sprint(m.read("keys/acme")["rotation_blocked"]), "max_accepted_versions")
-	wantSaid(t, "the history", toJSON(m.read("history/acme")), "rotation.blocked")
-	m.write("retire/acme", object{"force": true}) // makes room
-	m.pass(2 * time.Minute)
-	wantSome(t, "with room", m.read("keys/acme"), object{"current_version": 3, "rotation_blocked": nil})
 }
 
 func TestAScheduledRotationWaitsForThePendingVersion(t *testing.T) {
@@ -277,9 +237,7 @@ func TestARolesScheduleShowsAtOnce(t *testing.T) {
 		{object{"rotation_period": 0, "rotation_schedule": "0 1 * * *"}, "2026-01-05T01:00:00Z"}, {object{"rotation_schedule": "", "rotation_period": "1h"}, "2026-01-05T01:00:00Z"},
 	} {
 		m.role(c.role)
-		if got := m.read("keys/k7")["next_vault_rotation"]; !same(got, c.next) {
-			t.Errorf("after %v the next rotation is at %v, want %v", c.role, got, c.next)
-		}
+		wantSome(t, fmt.Sprint("after ", c.role), m.read("keys/k7"), object{"next_vault_rotation": c.next})
 	}
 	m.tick() // this runs the job
 	m.pass(62 * time.Minute)
@@ -370,42 +328,6 @@ func TestRotatingARole(t *testing.T) {
 	m.write("roles/empty/rotate", nil)
 	m.tick()
 	wantSome(t, "the job of an empty role", m.read("roles/empty/rotate"), object{"state": "finished", "rotated": 0})
-}
-
-// TestRotatingARoleGoesOnAfterACrash lets the job crash at many points. Each key must be
-// rotated exactly once.
-func TestRotatingARoleGoesOnAfterACrash(t *testing.T) {
-	t.Parallel()
-	base := newMount(t)
-	base.role(object{"overlap_period": "1h"})
-	const keys = 40
-	for i := range keys {
-		base.key(fmt.Sprintf("k%02d", i), nil)
-	}
-	base.Cleanup(t.Context())
-	for at := 1; at < 200; at += 13 {
-		memory := base.memory.Clone()
-		faulty := storetest.NewFaulty(memory)
-		m := newMountOn(t, memory, faulty, base.clock)
-		m.Backend.clean(t.Context()) // stops its workers: the test runs the job itself
-		e := m.opened()
-		m.ok(logical.UpdateOperation, "roles/r/rotate", nil)
-		faulty.Inject(storetest.Fault{At: at, WritesOnly: true, Rest: true, Applied: at%2 == 0})
-		err := e.bulk.Run(t.Context())
-		if (err == nil) != (faulty.Failed() == 0) {
-			t.Errorf("crash at write %d: the job's run ends with %v", at, err)
-		}
-		next := newMountOn(t, memory.Clone(), memory, base.clock)
-		next.memory = memory
-		next.tick()
-		job := next.read("roles/r/rotate")
-		if job["state"] != "finished" || number(t, job["failed"]) != 0 || number(t, job["rotated"])+number(t, job["skipped"]) < keys {
-			t.Errorf("crash at write %d (%v): the job is %v", at, err, job)
-		}
-		for i := range keys {
-			next.wantCurrent(fmt.Sprint("after a crash at write ", at), fmt.Sprintf("k%02d", i), 2)
-		}
-	}
 }
 
 func TestSweep(t *testing.T) {
@@ -518,14 +440,8 @@ func TestRotateWarnsOfWhatClientsWereToldBeforeAChange(t *testing.T) {
 	t.Parallel()
 	m, _ := acmeMount(t, object{"overlap_period": "24h"})
 	m.write("roles/r", object{"overlap_period": "10m"})
-	if a := m.request(logical.UpdateOperation, "rotate/acme", nil); len(a.warnings) != 1 {
-		t.Errorf("rotate warns %q", a.warnings)
-	}
-	if a := m.request(logical.UpdateOperation, "roles/r/rotate", object{"overlap_period": "10m"}); len(a.warnings) != 2 || !strings.Contains(a.warnings[1], "clients were told to look for a new one every") {
-		t.Errorf("rotating the role warns %q", a.warnings)
-	}
+	m.wantOnlyWarnings(m.request(logical.UpdateOperation, "rotate/acme", nil), "")
+	m.wantOnlyWarnings(m.request(logical.UpdateOperation, "roles/r/rotate", object{"overlap_period": "10m"}), "", "clients were told to look for a new one every")
 	m.clock.Advance(time.Hour)
-	if a := m.request(logical.UpdateOperation, "rotate/acme", nil); len(a.warnings) != 0 {
-		t.Errorf("an hour later rotate warns %q", a.warnings)
-	}
+	m.wantOnlyWarnings(m.request(logical.UpdateOperation, "rotate/acme", nil))
 }

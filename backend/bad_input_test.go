@@ -340,9 +340,7 @@ func TestDurationsInEveryForm(t *testing.T) {
 			t.Errorf("%v (%T): %s", v, v, a)
 			continue
 		}
-		if got := number(t, m.read("roles/r")["drain_quiet_period"]); got != want {
-			t.Errorf("%v (%T) reads back as %d, want %d", v, v, got, want)
-		}
+		wantSome(t, fmt.Sprintf("%v (%T)", v, v), m.read("roles/r"), object{"drain_quiet_period": want})
 	}
 }
 
@@ -481,9 +479,7 @@ func TestWritesOfKeysThatExist(t *testing.T) {
 		for _, data := range []object{
 			{"role": "r"}, {"role": "r", "import_key": "legacy-token-0123456789"}, {"import_sha256": token.Sum("legacy-token-0123456789").Hex()}, {},
 		} {
-			if a := m.request(op, "keys/brought", data); a.status != http.StatusNoContent {
-				t.Errorf("%s of what is so already: %s", op, a)
-			}
+			m.answers(http.StatusNoContent, op, "keys/brought", data)
 		}
 		m.wantSameStorage("writing what is so already", before)
 	}
@@ -501,9 +497,7 @@ func TestBatches(t *testing.T) {
 	m.refused(badStatus, logical.UpdateOperation, "import", nil, "batch_input")
 	m.refused(badStatus, logical.UpdateOperation, "verify", nil, "api_key")
 	m.refused(badStatus, logical.UpdateOperation, "verify", object{"batch_input": []any{}, "api_key": marker}, "batch_input", "api_key")
-	if a := m.request(logical.UpdateOperation, "import", object{"batch_input": []any{}}); a.status != http.StatusOK || len(list(t, a.data["batch_results"])) != 0 {
-		t.Errorf("an empty batch: %s", a)
-	}
+	wantSome(t, "an empty batch", m.write("import", object{"batch_input": []any{}}), object{"batch_results": []any{}})
 
 	good := object{"name": "good", "role": "r", "import_key": m.secret("good-token-0123456789"), "scopes": []any{"read"}}
 	bad := []struct {
@@ -524,9 +518,7 @@ func TestBatches(t *testing.T) {
 	}
 	batch = append(batch, good, object{"name": "last", "role": "r", "import_sha256": token.Sum("last-token-0123456789").Hex()})
 	data := m.write("import", object{"batch_input": batch})
-	if number(t, data["imported"]) != 3 || number(t, data["failed"]) != len(bad) {
-		t.Errorf("imported %v, failed %v, want 3 and %d", data["imported"], data["failed"], len(bad))
-	}
+	wantSome(t, "the import", data, object{"imported": 3, "failed": len(bad)})
 	results := list(t, data["batch_results"])
 	for i, b := range bad {
 		wantSaid(t, toJSON(b.item), text(t, aMap(t, results[i+1])["error"]), b.word)
@@ -685,7 +677,7 @@ func TestNulls(t *testing.T) {
 			t.Errorf("nulls in a write changed %s", path)
 		}
 	}
-	wantSome(t, "nulls in a write changed the role", m.read("roles/r"), object{"overlap_period": 3600, "scopes": []any{"read", "write"}})
+	wantSome(t, "after a write of nulls", m.read("roles/r"), object{"overlap_period": 3600, "scopes": []any{"read", "write"}})
 	m.refused(badStatus, logical.UpdateOperation, "verify", object{"api_key": nil}, "api_key")
 	m.refused(badStatus, logical.UpdateOperation, "import", object{"batch_input": nil}, "batch_input")
 	m.refused(badStatus, logical.UpdateOperation, "revoke/acme", object{"version": nil, "all": nil}, "version")

@@ -3,6 +3,7 @@
 package backend
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -71,6 +72,14 @@ func (m *mount) answers(status int, op logical.Operation, path string, data obje
 		m.t.Fatalf("%s %s: got %s, want status %d", op, path, a, status)
 	}
 	return a
+}
+
+// wantOnlyWarnings checks that a request has succeeded with one warning for each of words, in this order.
+func (m *mount) wantOnlyWarnings(a *answer, words ...string) {
+	m.t.Helper()
+	if a.status >= 300 || !slices.EqualFunc(a.warnings, words, strings.Contains) {
+		m.t.Errorf("got %s, want the warnings %q", a, words)
+	}
 }
 
 // transitions returns the history of a key, newest first.

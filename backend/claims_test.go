@@ -222,9 +222,7 @@ func TestKeysThatAreNotKeptRotateByClaims(t *testing.T) {
 	}
 	// A rotation by hand answers the key, and there is a claim for it as well.
 	v3 := m.rotate("acme", object{"request_id": "once"})
-	if again := m.write("rotate/acme", object{"request_id": "once"}); again[fieldAPIKey] != nil {
-		t.Error("a replay shows the key")
-	}
+	wantSome(t, "a replay", m.write("rotate/acme", object{"request_id": "once"}), object{fieldAPIKey: nil})
 	m.tell()
 	wantSome(t, "the claim of version 3", m.write("claim", object{"code": b.code(t, 3)}), object{fieldAPIKey: v3})
 	m.delivered()
@@ -400,17 +398,11 @@ func TestARoleWhoseKeysNobodyCouldGetIsRefused(t *testing.T) {
 	m.claimHook(b, object{"enabled": false})
 	refused()
 	m.claimHook(b, object{"enabled": true, "keys": "acme"})
-	if a := m.request(logical.UpdateOperation, "roles/r", unkept()); a.status >= 300 || len(a.warnings) != 1 || !strings.Contains(a.warnings[0], "keys or metadata") {
-		t.Errorf("a webhook for some keys: %s", a)
-	}
+	m.wantOnlyWarnings(m.request(logical.UpdateOperation, "roles/r", unkept()), "keys or metadata")
 	m.claimHook(b, object{"keys": []any{}})
-	if a := m.request(logical.UpdateOperation, "roles/r", unkept()); a.status >= 300 || len(a.warnings) != 0 {
-		t.Errorf("a webhook that fits: %s", a)
-	}
+	m.wantOnlyWarnings(m.request(logical.UpdateOperation, "roles/r", unkept()))
 	m.remove("webhooks/claims")
-	if a := m.request(logical.PatchOperation, "roles/r", object{"scopes": "read"}); a.status >= 300 || len(a.warnings) != 1 || !strings.Contains(a.warnings[0], "wait until one is") {
-		t.Errorf("a change without the webhook: %s", a)
-	}
+	m.wantOnlyWarnings(m.request(logical.PatchOperation, "roles/r", object{"scopes": "read"}), "wait until one is")
 	m.patch("roles/r", object{"disable_automated_rotation": true})
 	m.refused(badStatus, logical.PatchOperation, "roles/r", object{"disable_automated_rotation": false}, "deliver=claim")
 }
@@ -566,28 +558,22 @@ func TestTheLastWebhookThatHandsKeysOverIsMissed(t *testing.T) {
 	t.Parallel()
 	const path = "webhooks/claims"
 	hook := object{"url": "https://example.com/in", "deliver": "claim", "roles": "r*"}
-	for what, lose := range map[string]func(m *mount) *answer{
-		"deleted":  func(m *mount) *answer { return m.request(logical.DeleteOperation, path, nil) },
-		"disabled": func(m *mount) *answer { return m.request(logical.PatchOperation, path, object{"enabled": false}) },
-		"for other roles": func(m *mount) *answer {
-			return m.request(logical.UpdateOperation, path, join2(hook, object{"roles": "other"}))
-		},
-		"without claims": func(m *mount) *answer { return m.request(logical.PatchOperation, path, object{"deliver": "event"}) },
+	for _, loss := range []logical.Request{
+		{Operation: logical.DeleteOperation},
+		{Operation: logical.PatchOperation, Data: object{"enabled": false}},
+		{Operation: logical.UpdateOperation, Data: join2(hook, object{"roles": "other"})},
+		{Operation: logical.PatchOperation, Data: object{"deliver": "event"}},
 	} {
 		m := newMount(t)
 		m.write(path, hook)
 		m.write("webhooks/also", hook)
 		m.write("roles/r1", unkept())
 		m.write("roles/r2", object{})
-		if a := lose(m); a.status >= 300 || len(a.warnings) != 0 {
-			t.Errorf("%s, with another one left: %s", what, a)
-		}
+		m.wantOnlyWarnings(m.request(loss.Operation, path, loss.Data)) // another one is left
 		m.request(logical.DeleteOperation, path, nil)
 		m.write(path, hook)
 		m.request(logical.DeleteOperation, "webhooks/also", nil)
-		if a := lose(m); a.status >= 300 || len(a.warnings) != 1 || !strings.Contains(a.warnings[0], "the roles r1: ") {
-			t.Errorf("%s: %s", what, a)
-		}
+		m.wantOnlyWarnings(m.request(loss.Operation, path, loss.Data), "the roles r1: ")
 	}
 }
 

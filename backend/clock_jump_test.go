@@ -129,9 +129,7 @@ func TestTimesOfAWrongClockDoNotStay(t *testing.T) {
 		token := text(t, m.read("static-creds/acme")[fieldAPIKey])
 		ask := func() {
 			t.Helper()
-			if a := m.write("verify", object{fieldAPIKey: token, "scopes": "b:read"}); a["code"] != "INSUFFICIENT_SCOPE" {
-				t.Fatalf("verify answers %v", a)
-			}
+			wantSome(t, "verify", m.verdict(token, object{"scopes": "b:read"}), object{"code": "INSUFFICIENT_SCOPE"})
 		}
 		m.clock.Jump(jump)
 		m.wantCodes("COMPROMISED VALID", leaked, token)

@@ -4,7 +4,6 @@ package backend
 
 import (
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -154,11 +153,7 @@ func TestARevocationThatFailedAndTookEffectReachesVerifiers(t *testing.T) {
 		m.role(nil)
 		secret := m.key("acme", nil)
 		id := m.keyID("acme")
-		faulty.Inject(storetest.Fault{At: 1, Late: true, Only: puts("key/")})
-		if a := m.request(logical.UpdateOperation, "revoke/acme", object{"version": 1, "force": true}); a.status < 500 {
-			t.Fatalf("the revocation did not fail: %s", a)
-		}
-		faulty.Heal()
+		m.failsAt(faulty, storetest.Fault{At: 1, Late: true, Only: puts("key/")}, "revoke/acme", object{"version": 1, "force": true})
 
 		at := m.sync("", 0, nil)
 		held := m.lookupIDs(id)
@@ -197,11 +192,7 @@ func TestARoleThatFailedAndTookEffectReachesVerifiers(t *testing.T) {
 	m, faulty := faultyMount(t)
 	m.role(object{"scopes": "a,b"})
 	m.key("acme", nil)
-	faulty.Inject(storetest.Fault{At: 1, Late: true, Only: func(op storetest.Op) bool { return op.Kind == storetest.Put && op.Path == "role/r" }})
-	if a := m.request(logical.UpdateOperation, "roles/r", object{"scopes": "a"}); a.status < 500 {
-		t.Fatalf("the write did not fail: %s", a)
-	}
-	faulty.Heal()
+	m.failsAt(faulty, storetest.Fault{At: 1, Late: true, Only: puts("role/r")}, "roles/r", object{"scopes": "a"})
 	at := m.since(m.sync("", 0, nil))
 	m.clock.Advance(2 * time.Second)
 	noErr(t, faulty.Release())
@@ -241,34 +232,25 @@ func TestEventsThatAreCopiedAreNotTold(t *testing.T) {
 func TestPromoteWarnsOfVerifiersThatLag(t *testing.T) {
 	t.Parallel()
 	m, _ := acmeMount(t, object{"activation_delay": "1h", "overlap_period": "1h"})
-	promote := func() string {
-		a := m.answers(http.StatusOK, logical.UpdateOperation, "promote/acme", nil)
-		return strings.Join(a.warnings, " ")
-	}
+	promote := func() *answer { return m.request(logical.UpdateOperation, "promote/acme", nil) }
 	again := func() {
 		m.clock.Advance(2 * time.Hour)
 		m.tick()
 		m.rotate("acme", nil)
 	}
 	m.rotate("acme", nil)
-	if w := promote(); w != "" {
-		t.Errorf("without verifiers: %q", w)
-	}
+	m.wantOnlyWarnings(promote()) // without verifiers
 	again()
 	at := m.sync("", 0, object{"verifier": "eu-1"})
 	at = m.sync(at.Epoch, at.Seq, object{"verifier": "eu-1"})
-	if w := promote(); w != "" {
-		t.Errorf("with one that has followed: %q", w)
-	}
+	m.wantOnlyWarnings(promote()) // with one that has followed
 	again()
 	m.sync(at.Epoch, at.Seq, object{"verifier": "eu-1"})
 	for i := range 7 {
 		m.sync("", 0, object{"verifier": fmt.Sprint("us-", i)})
 	}
-	wantSaid(t, "with eight that lag", promote(), "8 of 8", "version 4", "eu-1", "and 3 more")
+	wantSaid(t, "with eight that lag", strings.Join(promote().warnings, " "), "8 of 8", "version 4", "eu-1", "and 3 more")
 	again()
 	m.clock.Advance(2 * time.Minute)
-	if w := promote(); w != "" {
-		t.Errorf("with those that are gone: %q", w)
-	}
+	m.wantOnlyWarnings(promote()) // with those that are gone
 }

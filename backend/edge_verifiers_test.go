@@ -85,11 +85,11 @@ func TestANewVerifierSurvivesACrash(t *testing.T) {
 	m.secret(leaked)
 	m.clock.Advance(time.Minute)
 	read := m.read("verifiers/gw")
-	wantSome(t, "it", read, object{"heard_since_start": false, "live": false, "accepts_until": clock.Stamp(epoch.Add(10 * time.Minute))})
+	wantSome(t, "after the crash", read, object{"heard_since_start": false, "live": false, "accepts_until": clock.Stamp(epoch.Add(10 * time.Minute))})
 	m.write("incidents/i", object{"mode": "replace", "tokens": leaked, "reason": "found"})
-	wantSaid(t, "the incident does not wait for", evidenceOfItem(t, m.read("incidents/i"), "edge"), "gw until")
+	wantSaid(t, "the incident", evidenceOfItem(t, m.read("incidents/i"), "edge"), "gw until")
 	gateway.poll(m, nil)
-	wantSome(t, "after it has asked,", m.read("verifiers/gw"), object{"heard_since_start": true, "live": true})
+	wantSome(t, "after it has asked", m.read("verifiers/gw"), object{"heard_since_start": true, "live": true})
 }
 
 // TestAVerifierIsAnsweredIfItCannotBeStored checks that a gateway can start while storage accepts
@@ -125,7 +125,5 @@ func TestAVerifierShowsWhatItMeets(t *testing.T) {
 		m.write("usage", object{"verifier": "us-1", "boot": "1", "sequence": i + 1, "entries": []any{
 			object{fieldKeyID: m.keyID("acme"), fieldVersion: 1, fieldSource: source, "count": 1}}})
 	}
-	if got := toJSON(m.read("verifiers/us-1")["sources"]); got != `["eu","us"]` {
-		t.Errorf("its sources are %s", got)
-	}
+	wantSome(t, "after its reports", m.read("verifiers/us-1"), object{"sources": []string{"eu", "us"}})
 }

@@ -364,3 +364,99 @@ func TestEvidenceNamesWhoEndedALeakedVersion(t *testing.T) {
 		}
 	}
 }
+
+// TestAClockThatIsAheadAtTheStartDeletesNoEvidenceInSecret starts the engine while the wall clock
+// is 500 days ahead, so that no jump is noticed. If that is set right within an hour, nothing is
+// lost. If it takes longer, complete_since says from when on the evidence is complete.
+func TestAClockThatIsAheadAtTheStartDeletesNoEvidenceInSecret(t *testing.T) {
+	t.Parallel()
+	const ahead = 500 * 24 * time.Hour
+	for name, tc := range map[string]struct {
+		wrong time.Duration
+		kept  bool
+	}{"for some minutes": {50 * time.Minute, true}, "for hours": {5 * time.Hour, false}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m, _ := acmeMount(t, nil)
+			for range 2 {
+				m.rotate("acme", object{"overlap_period": 0})
+				m.clock.Advance(2 * time.Hour)
+			}
+			m.write("incidents/alarm", object{fieldKeys: "acme", fieldMode: "decide"})
+			m.write("incidents/alarm", object{fieldAction: actionClose, fieldReason: "a test"})
+			tick := func() {
+				t.Helper()
+				m.clock.Advance(10 * time.Minute)
+				noErr(t, m.engineNow().tick(t.Context()))
+			}
+			tick()
+			m.clock.Jump(ahead)
+			m = m.reopen()
+			for range tc.wrong / (10 * time.Minute) {
+				tick()
+			}
+			m.clock.Jump(-ahead)
+			m = m.reopen()
+			lines, since := m.evidence(nil)
+			lastEnd := epoch.Add(2 * time.Hour)
+			switch {
+			case tc.kept && (len(lines) != 2 || !since.Equal(epoch)):
+				t.Errorf("evidence has %d lines and is complete since %s", len(lines), since)
+			case !tc.kept && (len(lines) != 0 || !since.After(lastEnd) || since.After(lastEnd.Add(time.Second))):
+				t.Errorf("of the lines %d are left, and evidence is complete since %s", len(lines), since)
+			}
+			if there := slices.Contains(m.list("incidents/", nil), "alarm"); there != tc.kept {
+				t.Errorf("the closed incident is there: %t", there)
+			}
+		})
+	}
+}
+
+// TestEvidenceCostsLittle checks what evidence costs: one write for each commit that ends
+// versions, one deletion later, and one page for many lines. Other commits cost nothing.
+func TestEvidenceCostsLittle(t *testing.T) {
+	t.Parallel()
+	m, counting := countedMount(t)
+	m.role(object{"overlap_period": "1h"})
+	tend := func() { noErr(t, m.engineNow().evidence.Tick(t.Context())) }
+	costs := func(what, ended, pages string) {
+		t.Helper()
+		if e, p := counting.Under("ended/").String(), counting.Under("evidence/").String(); e != ended || p != pages {
+			t.Errorf("%s takes %s for what waits and %s for pages, want %s and %s", what, e, p, ended, pages)
+		}
+		counting.Reset()
+	}
+	const none = "0 gets, 0 puts, 0 deletes, 0 lists"
+	counting.Reset()
+	tend()
+	costs("the first tick", "0 gets, 0 puts, 0 deletes, 1 lists", none)
+	const keys = 600
+	for i := range keys {
+		m.key(fmt.Sprint("k", i), nil)
+		m.rotate(fmt.Sprint("k", i), nil)
+	}
+	costs("a rotation with an overlap", none, none)
+	for i := range 10 {
+		m.write(fmt.Sprint("revoke/k", i), object{fieldVersion: 1})
+	}
+	costs("10 revocations", "0 gets, 10 puts, 0 deletes, 0 lists", none)
+	for range 50 {
+		m.clock.Advance(time.Minute)
+		tend()
+	}
+	costs("an hour of ticks", none, none)
+	m.clock.Advance(10 * time.Minute)
+	tend()
+	costs("to file 10 versions", "0 gets, 0 puts, 10 deletes, 0 lists", "1 gets, 1 puts, 0 deletes, 1 lists")
+	m.tick() // the other overlaps are over
+	costs("a tick that ends 590 versions", "0 gets, 590 puts, 0 deletes, 0 lists", none)
+	m.clock.Advance(2 * time.Minute)
+	tend()
+	costs("to file 590 versions", "0 gets, 0 puts, 590 deletes, 0 lists", "1 gets, 1 puts, 0 deletes, 0 lists")
+	if lines, _ := m.evidence(nil); len(lines) != keys {
+		t.Errorf("%d versions of %d are told", len(lines), keys)
+	}
+	counting.Reset()
+	m.reopen()
+	costs("a start", none, none)
+}

@@ -62,9 +62,7 @@ func TestAKeyIsRefusedFromItsExpireTimeOn(t *testing.T) {
 	m := newMount(t)
 	m.role(object{"overlap_period": "3h", "rotation_period": "24h"})
 	first := m.key("trial", object{"expire_time": "30h"})
-	if got := m.read("keys/trial")["expire_time"]; got != "2026-01-06T06:00:00Z" {
-		t.Fatalf("a key made to live for 30h reads expire_time=%v", got)
-	}
+	wantSome(t, "a key made to live for 30h", m.read("keys/trial"), object{"expire_time": "2026-01-06T06:00:00Z"})
 	m.pass(2 * time.Hour)
 	second := m.rotate("trial", nil)
 	revoked := m.rotate("trial", object{"overlap_period": 0})
@@ -111,9 +109,7 @@ func TestExpireTimeIsRemovedByNullAndByAnEmptyText(t *testing.T) {
 	for _, op := range []logical.Operation{logical.UpdateOperation, logical.PatchOperation} {
 		for _, none := range []any{nil, ""} {
 			m.write("keys/acme", object{"expire_time": "2026-02-01T00:00:00Z"})
-			if a := m.request(op, "keys/acme", object{"expire_time": none}); a.status != http.StatusNoContent {
-				t.Errorf("%s expire_time=%v: %s", op, none, a)
-			}
+			m.answers(http.StatusNoContent, op, "keys/acme", object{"expire_time": none})
 			if got, there := m.read("keys/acme")["expire_time"]; there {
 				t.Errorf("after %s expire_time=%v it is %v", op, none, got)
 			}
@@ -154,9 +150,9 @@ func TestVerifiersOfBeforeHonourExpireTime(t *testing.T) {
 	want(record.CodeValid)
 	m.clock.Advance(time.Second)
 	want(record.CodeExpired)
-	at := m.read("sync")
+	at := m.sync("", 0, nil)
 	m.write("keys/acme", object{"expire_time": "2026-02-01T00:00:00Z"})
-	if told := m.request(logical.ReadOperation, "sync", object{"epoch": at["epoch"], "seq": at["seq"]}).data["changed"]; fmt.Sprint(told) != fmt.Sprint([]string{m.keyID("acme")}) {
+	if told := m.since(at).Changed; !slices.Equal(told, []string{m.keyID("acme")}) {
 		t.Errorf("that a key is open again is told as %v", told)
 	}
 	want(record.CodeValid)
@@ -171,16 +167,15 @@ func TestARoleRefusesAllItsKeysWithOneWrite(t *testing.T) {
 	tokens = append(tokens, leased)
 	m.write("roles/other", nil)
 	apart := text(t, m.write("keys/apart", object{"role": "other"})["api_key"])
-	at, before := m.read("sync"), m.snapshot()
+	at, before := m.sync("", 0, nil), m.snapshot()
 
 	m.write("roles/r", object{"enabled": false})
 	if diff := before.diff(m.snapshot()); diff != "~role/r" {
 		t.Errorf("to disable a role changes %s in storage", diff)
 	}
 	m.wantCodes("DISABLED DISABLED DISABLED DISABLED VALID", append(slices.Clone(tokens), apart)...)
-	told := m.request(logical.ReadOperation, "sync", object{"epoch": at["epoch"], "seq": at["seq"]}).data
-	if fmt.Sprint(told["roles"], told["changed"]) != "[r] []" {
-		t.Errorf("verifiers are told that %v and %v have changed", told["roles"], told["changed"])
+	if told := m.since(at); fmt.Sprint(told.Roles, told.Changed) != "[r] []" {
+		t.Errorf("verifiers are told %+v", told)
 	}
 	if r := m.lookedUp("acme", nil); r.Enabled {
 		t.Error("verifiers are told that a key of a disabled role is enabled")

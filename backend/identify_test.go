@@ -116,9 +116,8 @@ func TestIdentifyTellsWhoseKeyWasMeant(t *testing.T) {
 		wrongSecretOf(v1): "NOT_FOUND", v1[:len(v1)-3]: "MALFORMED", v1 + "x": "MALFORMED", "tm_live_" + id + "_": "MALFORMED", "tm_live_" + id: "MALFORMED",
 	} {
 		got, warned := m.identity(object{fieldAPIKey: presented})
-		if got["code"] != code || got[fieldName] != "acme" || got[fieldVersion] != nil || !strings.Contains(warned, "none of its secrets") {
-			t.Errorf("want %s of acme, got %v and %q", code, got, warned)
-		}
+		wantSome(t, "a damaged token", got, object{"code": code, fieldName: "acme", fieldVersion: nil})
+		wantSaid(t, "the warning", warned, "none of its secrets")
 	}
 	other := strings.Replace(v1, id, strings.Repeat("0", len(id)), 1)
 	if got, warned := m.identity(object{fieldAPIKey: other}); got["code"] != "MALFORMED" || got[fieldKeyID] != nil || !strings.Contains(warned, "mistyped") {
@@ -237,9 +236,7 @@ func TestVerifiersReportTheCodesOfTheirRefusals(t *testing.T) {
 	}
 	one := report(entry(2, 3, "INSUFFICIENT_SCOPE"), entry(2, 4, nil), entry(1, 5, nil), entry(1, 6, "RETIRED"), entry(2, 7, "NEW_REASON"), entry(2, 8, strings.Repeat("x", 5000)))
 	for range 2 {
-		if got := m.write("usage", one); toJSON(got["errors"]) != "[]" {
-			t.Errorf("the report answers %v", got)
-		}
+		wantSome(t, "the report", m.write("usage", one), object{"errors": []any{}})
 	}
 	const want = "INSUFFICIENT_SCOPE 3 01:00:00, RETIRED 11 01:00:00, UNKNOWN 19 01:00:00"
 	for _, when := range []string{"at once", "after a restart"} {

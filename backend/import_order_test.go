@@ -52,8 +52,6 @@ func TestABatchIsImportedAsIfRowByRow(t *testing.T) {
 	twin.role(nil)
 	for i, row := range rows {
 		got, want := aMap(t, results[i]), twin.importOne(aMap(t, row))
-		if got[fieldName] != want[fieldName] || got[fieldResult] != want[fieldResult] || got["error"] != want["error"] {
-			t.Errorf("row %d: got %v, want %v", i, got, want)
-		}
+		wantSome(t, fmt.Sprint("row ", i), got, object{fieldName: want[fieldName], fieldResult: want[fieldResult], "error": want["error"]})
 	}
 }

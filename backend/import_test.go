@@ -29,9 +29,7 @@ func (m *mount) importOne(item object) object {
 	if result["result"] == "failed" {
 		failed = 1
 	}
-	if number(m.t, a["failed"]) != failed || number(m.t, a["imported"]) != 1-failed {
-		m.t.Errorf("import counts %v imported and %v failed, and answers %v", a["imported"], a["failed"], result)
-	}
+	wantSome(m.t, "an import", a, object{"failed": failed, "imported": 1 - failed})
 	return without(result, "key_id")
 }
 
@@ -155,7 +153,7 @@ func TestImportPreviousIsChecked(t *testing.T) {
 	}
 	m.key("hashed", object{"import_sha256": hash(primary), "import_previous": hash(secondary), "import_created_time": "2021-05-31T02:00:00+02:00"})
 	m.wantCodes("VALID VALID", primary, secondary)
-	wantSome(t, "a key that was made elsewhere reads created_time", m.read("keys/hashed"), object{"created_time": "2021-05-31T00:00:00Z", "import_created_time": "2021-05-31T00:00:00Z"})
+	wantSome(t, "a key that was made elsewhere", m.read("keys/hashed"), object{"created_time": "2021-05-31T00:00:00Z", "import_created_time": "2021-05-31T00:00:00Z"})
 }
 
 // TestImportingAgain repeats an import with one field changed, or after its key has

@@ -61,7 +61,7 @@ func TestAnIncidentNoticesARotationByHand(t *testing.T) {
 			m.rotate("acme", nil)
 			next()
 			m.wantMissingSuccessors("after a rotation", m.read("incidents/i"), 1, "beta")
-			wantSaid(t, "nobody has given the key to its client, and the evidence", evidenceOfItem(t, m.read("incidents/i"), "told"), "0 of 2 holders")
+			wantSaid(t, "nobody has given the key to its client", evidenceOfItem(t, m.read("incidents/i"), "told"), "0 of 2 holders")
 			m.rotate("acme", nil)
 			next()
 			m.wantMissingSuccessors("after a second one", m.read("incidents/i"), 1, "beta")

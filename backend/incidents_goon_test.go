@@ -3,9 +3,9 @@
 package backend
 
 import (
-	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -80,7 +80,7 @@ func TestALeapOfTheClockMakesNoOverlapLonger(t *testing.T) {
 	noErr(t, m.engineNow().tick(t.Context()))
 	eventually(t, "the other leaked key refused", func() bool { return m.code(leaked["replace"]) == "COMPROMISED" })
 	eventually(t, "the other incident done", func() bool { return m.read("incidents/replace")["state"] != "working" })
-	wantSome(t, "while the clock is wrong, the incident with an overlap becomes", m.read("incidents/rotate"), object{"state": "working"})
+	wantSome(t, "while the clock is wrong", m.read("incidents/rotate"), object{"state": "working"})
 	m.clock.Jump(-jump)
 	for range 4 {
 		m.clock.Advance(time.Minute)
@@ -132,10 +132,57 @@ func TestUnreadableWebhooksLeaveNoClientWithoutAKey(t *testing.T) {
 			storage.Heal()
 			noErr(t, m.engineNow().incidents.Sweep(t.Context()))
 			m.wantCodes("COMPROMISED", leaked)
-			i := m.read("incidents/i")
-			if got := fmt.Sprint(i["successors"], i["failed"]); got != "1 0" {
-				t.Errorf("the incident has made and failed to make %s successors: %v", got, i["failures"])
-			}
+			wantSome(t, "the incident", m.read("incidents/i"), object{"successors": 1, "failed": 0})
 		})
 	}
+}
+
+// TestAResumedIncidentTouchesNothingMadeSince checks that a resumed incident does not end a
+// key that was made after its work. After a change of the clock, the times of that key may
+// suggest that it was there before.
+func TestAResumedIncidentTouchesNothingMadeSince(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct{ before, after time.Duration }{
+		"with a steady clock":                  {time.Hour, 0},
+		"made after the clock was set back":    {-24 * time.Hour, 0},
+		"made then, and the clock caught up":   {-24 * time.Hour, 48 * time.Hour},
+		"made before the clock was set back":   {time.Hour, -30 * time.Minute},
+		"set back to before the incident, too": {time.Hour, -24 * time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m, leaked := acmeMount(t, object{"retrievable": false})
+			wantSome(t, "the incident", m.write("incidents/i", object{"role": "r", "mode": "replace"}), object{"failed": 1})
+			m.clock.Jump(tt.before)
+			fresh := m.key("globex", nil)
+			m.clock.Jump(tt.after)
+			m.write("incidents/i", object{"action": "resume"})
+			m.write("incidents/i", object{"action": "resume"})
+			m.wantCodes("COMPROMISED VALID", leaked, fresh)
+		})
+	}
+}
+
+// TestAResumedIncidentEndsWhatFailed checks that a resumed incident tries keys again that
+// could not be changed.
+func TestAResumedIncidentEndsWhatFailed(t *testing.T) {
+	t.Parallel()
+	m, faulty := faultyMount(t)
+	m.role(nil)
+	first, second := m.key("acme", nil), m.key("globex", nil)
+	bad := "key/" + m.keyID("globex")
+	var broken atomic.Bool
+	broken.Store(true)
+	faulty.Before(func(op storetest.Op) {
+		if broken.Load() && op.Path == bad && op.Kind == storetest.Put {
+			panic("a fault of this key")
+		}
+	})
+	for _, ask := range []object{{"role": "r", "mode": "replace"}, {"action": "resume"}} {
+		wantSome(t, "the incident", m.write("incidents/i", ask), object{"failed": 1})
+	}
+	m.wantCodes("COMPROMISED VALID", first, second)
+	broken.Store(false)
+	wantSome(t, "the resumed incident", m.write("incidents/i", object{"action": "resume"}), object{"failed": 0, "done": 2})
+	m.wantCodes("COMPROMISED COMPROMISED", first, second)
 }

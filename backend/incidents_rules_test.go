@@ -136,10 +136,8 @@ func TestKeysThatNobodyCouldReadEndAllTheSame(t *testing.T) {
 	t.Parallel()
 	m, leaked := acmeMount(t, object{"retrievable": false})
 	preview := toJSON(m.write("incidents/i", object{"keys": "acme", "mode": "replace", "dry_run": true})["would"])
-	if !strings.Contains(preview, `"successor":false`) || !strings.Contains(preview, "rotate it, and hand over the key in the answer") ||
-		!strings.Contains(preview, `"why":"no use in the last 24 hours is known"`) {
-		t.Errorf("before it is opened, the incident would do %s", preview)
-	}
+	wantSaid(t, "the dry run", preview, `"successor":false`, "rotate it, and hand over the key in the answer",
+		`"why":"no use in the last 24 hours is known"`)
 	i := m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
 	if m.code(leaked) != "COMPROMISED" || number(t, i["failed"]) != 1 || number(t, i["successors"]) != 0 || itemsOf(t, i)["ended"] != "passed" {
 		t.Errorf("the incident is %v", i)
@@ -163,9 +161,7 @@ func TestKeysThatNobodyCouldReadEndAllTheSame(t *testing.T) {
 	next := m.rotate("acme", nil)
 	told("after a rotation by hand", "waiting")
 	successor("after a rotation by hand", "2 <nil>")
-	if i = m.write("incidents/i", object{"action": "resume"}); number(t, i["failed"]) != 0 || number(t, i["successors"]) != 1 {
-		t.Errorf("after a rotation by hand the incident is %v", i)
-	}
+	wantSome(t, "resumed", m.write("incidents/i", object{"action": "resume"}), object{"failed": 0, "successors": 1})
 	m.wantCodes("VALID", next)
 	m.tell()
 	told("with the successor in use", "passed")
@@ -208,15 +204,15 @@ func TestTokensComeAsTheyArePasted(t *testing.T) {
 		tokens = append(tokens, m.key(fmt.Sprint("key-", i), nil))
 	}
 	opened := m.write("incidents/i", object{"tokens": strings.Join(tokens, "\r\n") + "\r\n", "mode": "end"})
-	if number(t, opened["versions"]) != 100 || opened["unknown_tokens"] != nil || m.code(brought) != "COMPROMISED" {
-		t.Errorf("of 100 tokens the incident has ended %v, and does not know %v", opened["versions"], opened["unknown_tokens"])
-	}
+	wantSome(t, "100 tokens", opened, object{"versions": 100, "unknown_tokens": nil})
+	m.wantCodes("COMPROMISED", brought)
 	// The playbook for keys in a log quotes this answer.
 	long := strings.Repeat("another-token\n", 1001)
-	m.refused(badStatus, logical.UpdateOperation, "incidents/long", object{"tokens": long, "mode": "end"}, "tokens must be a list of at most 1000 texts")
+	a := m.answers(badStatus, logical.UpdateOperation, "incidents/long", object{"tokens": long, "mode": "end"})
+	wantSaid(t, "1001 tokens", a.errText, "tokens must be a list of at most 1000 texts")
 	// On a single line, commas separate the tokens.
 	one, two := m.key("one", nil), m.key("two", nil)
-	wantSome(t, "of two tokens on a line the incident has ended", m.write("incidents/two", object{"tokens": one + ", " + two, "mode": "end"}), object{"versions": 2})
+	wantSome(t, "two tokens on a line", m.write("incidents/two", object{"tokens": one + ", " + two, "mode": "end"}), object{"versions": 2})
 }
 
 // TestTheEdgeItemWaitsForEachVerifier checks that the item "edge" waits until every
@@ -293,16 +289,14 @@ func TestADecisionIgnoresNothing(t *testing.T) {
 	refused("i", object{"action": "note", "reason": "x", "force": true}, "force is for action=close")
 
 	decided := m.write("incidents/i", object{"keys": "globex,acme", "mode": "rotate", "overlap_period": "1h", "quiet_period": "2h", "reference": "T-1"})
-	wantSome(t, "decided, the incident", decided, object{"done": 2, "quiet_period": 7200, "reference": "T-1"})
+	wantSome(t, "decided", decided, object{"done": 2, "quiet_period": 7200, "reference": "T-1"})
 	// Whoever got no answer asks again. Asking for something else is no repetition.
 	same := object{"keys": "acme,globex", "mode": "rotate", "overlap_period": "1h"}
-	if a := m.request(logical.UpdateOperation, "incidents/i", join2(same, object{"reason": "another"})); a.status != http.StatusOK || len(a.warnings) != 1 {
-		t.Errorf("a repetition with another reason is answered %v", a)
-	}
+	m.wantOnlyWarnings(m.request(logical.UpdateOperation, "incidents/i", join2(same, object{"reason": "another"})), "")
 	for _, other := range []object{{"overlap_period": "10m"}, {"quiet_period": "1h"}, {"overlap_scopes": ""}} {
 		m.refused(badStatus, logical.UpdateOperation, "incidents/i", join2(same, other), "was decided before")
 	}
-	wantSome(t, "the reference of a note is ignored", m.write("incidents/i", object{"action": "note", "reason": "x", "reference": "T-2"}), object{"reference": "T-2"})
+	wantSome(t, "a note", m.write("incidents/i", object{"action": "note", "reason": "x", "reference": "T-2"}), object{"reference": "T-2"})
 }
 
 // TestALeakPromotesNoKeyThatNobodyCanClaim checks what takes the place of a leaked version if the

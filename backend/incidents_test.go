@@ -58,13 +58,13 @@ func TestALeakedKeyIsReplacedWhenTheCreationAnswers(t *testing.T) {
 	// If somebody tries the old key, the quiet time starts again.
 	m.pass(20 * time.Hour)
 	m.code(leaked)
-	wantSaid(t, "that the old key was tried just now is not told", toJSON(m.read("incidents/leak-1")["checklist"]), "tried last at")
+	wantSaid(t, "the checklist", toJSON(m.read("incidents/leak-1")["checklist"]), "tried last at")
 	m.engineTick()
 	m.pass(5 * time.Hour)
 	m.wantItems("5h after the old key was tried", "leak-1", map[string]string{"quiet": "waiting"})
 	m.pass(20 * time.Hour)
 	m.engineTick()
-	wantSome(t, "in the end the incident", m.read("incidents/leak-1"), object{"state": "completed"})
+	wantSome(t, "in the end", m.read("incidents/leak-1"), object{"state": "completed"})
 	wantSome(t, "closed", m.write("incidents/leak-1", object{"action": "close"}), object{"state": "closed"})
 	m.answers(http.StatusBadRequest, logical.UpdateOperation, "incidents/leak-1", object{"action": "note", "reason": "x"})
 }

@@ -193,13 +193,9 @@ func TestWhoReplacesAKeyTwiceIsWarned(t *testing.T) {
 			if said := ask("one", nil); said != "" {
 				t.Errorf("who repeats the request is warned: %s", said)
 			}
-			if said := ask("two", object{"dry_run": true}); !strings.Contains(said, "another one") {
-				t.Errorf("%v: before it is done, the second one is told %q", tt.data, said)
-			}
+			wantSaid(t, "a dry run of the second one", ask("two", object{"dry_run": true}), "another one")
 		}
-		if said := ask("two", nil); !strings.Contains(said, "another one") {
-			t.Errorf("%s %v: the second one is told %q", tt.path, tt.data, said)
-		}
+		wantSaid(t, fmt.Sprint(tt.path, tt.data), ask("two", nil), "another one")
 	}
 }
 
@@ -328,7 +324,7 @@ func TestAnIncidentThatIsClosedAtOnceWasCompleted(t *testing.T) {
 	m.client("acme")
 	m.clock.Advance(11 * time.Second)
 	closed := m.write("incidents/i", object{"action": "close"})
-	wantSome(t, "closed, the incident", closed, object{"state": "closed", "completed_time": clock.Stamp(m.clock.Now())})
+	wantSome(t, "closed", closed, object{"state": "closed", "completed_time": clock.Stamp(m.clock.Now())})
 	b.wait(t, "the completion", func(p arrival) bool { return p.kind == "incident.completed" })
 }
 
@@ -349,9 +345,8 @@ func TestARestartChangesNoTimeline(t *testing.T) {
 	next := m.interrupted()
 	next.sweepIncidents()
 	i := next.read("incidents/i")
-	if lines := toJSON(i["timeline"]); number(t, i["successors"]) != 110 || !strings.Contains(lines, `110 versions of 110 keys"`) {
-		t.Errorf("the incident has made %v successors, and the timeline is %s", i["successors"], lines)
-	}
+	wantSome(t, "the incident", i, object{"successors": 110})
+	wantSaid(t, "the timeline", toJSON(i["timeline"]), `110 versions of 110 keys"`)
 }
 
 // TestADeletedKeyOfARoleHasEndedLate checks that an incident about a role still knows after a restart when

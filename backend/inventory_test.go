@@ -104,11 +104,10 @@ func TestInventoryTellsWhatEachKeyTells(t *testing.T) {
 		}
 	}
 	// A key that was imported with another one beside it is at version 2 before its first rotation.
-	if all["acme"]["current_imported"] != nil || all["brought"]["current_imported"] != true || number(t, all["brought"]["current_version"]) != 2 {
-		t.Errorf("current_imported: %v of a key of the engine, %v of an imported one", all["acme"]["current_imported"], all["brought"]["current_imported"])
-	}
+	wantSome(t, "a key of the engine", all["acme"], object{"current_imported": nil})
+	wantSome(t, "an imported key", all["brought"], object{"current_imported": true, "current_version": 2})
 	m.rotate("brought", nil)
-	wantSome(t, "current_imported", m.inventoryOf(nil)["brought"], object{"current_imported": false, "imported": true})
+	wantSome(t, "after the rotation", m.inventoryOf(nil)["brought"], object{"current_imported": false, "imported": true})
 }
 
 func TestInventoryPagesHaveEachKeyOnce(t *testing.T) {
@@ -124,9 +123,7 @@ func TestInventoryPagesHaveEachKeyOnce(t *testing.T) {
 				items = append(items, object{fieldName: name, fieldRole: role, fieldImportKey: "legacy-key-of-" + name})
 				want[role] = append(want[role], name)
 			}
-			if failed := m.write("import", object{fieldBatchInput: items})["failed"]; number(t, failed) != 0 {
-				t.Fatalf("%v keys were not imported", failed)
-			}
+			wantSome(t, "the import", m.write("import", object{fieldBatchInput: items}), object{"failed": 0})
 		}
 	}
 	for range 40 {
@@ -199,9 +196,7 @@ func TestInventoryShowsDamagedKeysAndGoesOn(t *testing.T) {
 	if len(rows) != 3 || !same(rows[0], object{fieldKeyID: id, fieldRole: "r", fieldState: "damaged", "use_unread": true}) {
 		t.Errorf("the rows are %v", rows)
 	}
-	if len(a.warnings) != 1 || !strings.Contains(a.warnings[0], "1 keys") {
-		t.Errorf("the warnings are %q", a.warnings)
-	}
+	m.wantOnlyWarnings(a, "1 keys")
 }
 
 func TestInventoryTellsTheUseOfKeys(t *testing.T) {
@@ -243,7 +238,7 @@ func TestInventoryTellsTheUseOfKeys(t *testing.T) {
 		wantSome(t, name, row, object{"last_used_time": want, "health": health})
 	}
 	for _, row := range m.inventoryOf(nil) {
-		wantSome(t, "unasked, the inventory tells the use", row, object{"last_used_time": nil, "health": nil})
+		wantSome(t, "unasked", row, object{"last_used_time": nil, "health": nil})
 	}
 }
 
@@ -275,10 +270,8 @@ func TestAKeyKeepsWhoHasMadeIt(t *testing.T) {
 	m.write("import", object{fieldBatchInput: []any{object{fieldName: "globex", fieldRole: "r", fieldImportKey: "legacy-token-0123456789"}}})
 	made := func(when, name string, by, id any) {
 		t.Helper()
-		row, key := m.inventoryOf(nil)[name], m.read("keys/"+name)
-		if row[fieldCreatedBy] != by || key[fieldCreatedBy] != by || key[fieldCreatedByID] != id {
-			t.Errorf("%s %s was made by %v, %v (%v), want %v (%v)", when, name, row[fieldCreatedBy], key[fieldCreatedBy], key[fieldCreatedByID], by, id)
-		}
+		wantSome(t, when, m.inventoryOf(nil)[name], object{fieldCreatedBy: by})
+		wantSome(t, when, m.read("keys/"+name), object{fieldCreatedBy: by, fieldCreatedByID: id})
 	}
 	older := func(k *keyring.Key, _ *role.Role, _ time.Time) (*keyring.Key, error) {
 		k = k.Clone()
@@ -296,8 +289,36 @@ func TestAKeyKeepsWhoHasMadeIt(t *testing.T) {
 		}
 	}
 	made("after many changes", "acme", "token-tester", "entity-1")
-	made("if nothing says it any more,", "globex", nil, nil)
+	made("if nothing says it any more", "globex", nil, nil)
 	if scopes := fmt.Sprint(m.inventoryOf(nil)["acme"][fieldScopes], m.inventoryOf(nil)["globex"][fieldScopes]); scopes != "[a] [a b]" {
 		t.Errorf("the scopes are %s", scopes)
 	}
+}
+
+func TestInventoryFiltersByMetadata(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.role(nil)
+	m.write("roles/other", object{})
+	m.key("main", object{fieldMetadata: object{"tenant": "c1", "tariff": "gold"}})
+	m.key("longer", object{fieldMetadata: object{"tenant": "c10", "tariff": "gold"}})
+	m.key("plain", nil)
+	m.write("keys/second", object{fieldRole: "other", fieldMetadata: object{"tenant": "c1"}})
+	for _, c := range []struct {
+		data object
+		want string
+	}{
+		{object{fieldMetadata: "tenant=c1"}, "main second"},
+		{object{fieldMetadata: "tenant=c1", "limit": 1}, "main second"},
+		{object{fieldMetadata: "tenant=c1", fieldRole: "other", fieldUse: true}, "second"},
+		{object{fieldMetadata: "tenant=c1,tariff=gold"}, "main"},
+		{object{fieldMetadata: []string{"tenant=c1", "tariff=gold"}}, "main"}, // as Vault passes a repeated parameter
+		{object{fieldMetadata: "tenant="}, ""},
+		{object{fieldMetadata: "tenant=*"}, ""},
+	} {
+		if got := strings.Join(slices.Sorted(maps.Keys(m.inventoryOf(c.data))), " "); got != c.want {
+			t.Errorf("%v finds %q, want %q", c.data, got, c.want)
+		}
+	}
+	m.refused(badStatus, logical.ReadOperation, "inventory", object{fieldMetadata: "c1"}, fieldMetadata, "name=value")
 }

@@ -4,7 +4,6 @@ package backend
 
 import (
 	"fmt"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -40,9 +39,7 @@ func TestHistorySaysWhoWasDisabledAndWhy(t *testing.T) {
 	m.ok(logical.UpdateOperation, "keys/acme", object{"enabled": "false", "custom_metadata": object{"a": "b"}})
 	last("key.updated: custom_metadata, disabled because <nil>")
 	a := m.request(logical.UpdateOperation, "keys/acme", object{"enabled": false, "reason": "again"})
-	if a.status != http.StatusOK || len(a.warnings) != 1 || !strings.Contains(a.warnings[0], "reason is not recorded") {
-		t.Errorf("disabling again answers %s", a)
-	}
+	m.wantOnlyWarnings(a, "reason is not recorded")
 	m.refused(badStatus, logical.UpdateOperation, "keys/acme", object{"enabled": true, "reason": strings.Repeat("x", 257)}, "reason", "256")
 }
 
