@@ -50,10 +50,16 @@ func rigOn(memory *storetest.Memory, c *clock.Manual) *rig {
 func (r *rig) issue(t *testing.T, d Delivery) (code string, expires time.Time) {
 	t.Helper()
 	code, grant, err := r.Issue(t.Context(), d)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return code, grant.Expires
+}
+
+// expectRedeem redeems a code, and checks the error.
+func (r *rig) expectRedeem(t *testing.T, code string, want error) {
+	t.Helper()
+	if _, err := r.Redeem(t.Context(), code, "", 0); !errors.Is(err, want) {
+		t.Errorf("Redeem = %v, want %v", err, want)
+	}
 }
 
 // issued returns a code for version 3 of k1, as a delivery makes it.
@@ -84,9 +90,7 @@ func TestAClaimIsRedeemedOnce(t *testing.T) {
 	}
 	// A second use is also noticed after the code has expired.
 	r.clock.Advance(48 * time.Hour)
-	if _, err := r.Redeem(t.Context(), code, "", 0); !errors.Is(err, ErrReused) {
-		t.Errorf("two days later: %v", err)
-	}
+	r.expectRedeem(t, code, ErrReused)
 }
 
 func TestPeekingRedeemsNothing(t *testing.T) {
@@ -98,9 +102,7 @@ func TestPeekingRedeemsNothing(t *testing.T) {
 			t.Errorf("%+v, %v", c, err)
 		}
 	}
-	if _, err := r.Redeem(t.Context(), code, "", 0); err != nil {
-		t.Fatal(err)
-	}
+	r.expectRedeem(t, code, nil)
 	if c, err := r.Peek(t.Context(), code, ""); !errors.Is(err, ErrReused) || c.KeyID != "k1" {
 		t.Errorf("%+v, %v", c, err)
 	}
@@ -221,21 +223,15 @@ func TestARedemptionThatFailedIsTriedAgainInItsLife(t *testing.T) {
 	r := newRig()
 	code, expires := issued(t, r, time.Hour)
 	r.faulty.Inject(storetest.Fault{At: 1, Applied: true, Only: func(op storetest.Op) bool { return strings.HasPrefix(op.String(), "put claim/") }})
-	if _, err := r.Redeem(t.Context(), code, "", 0); !errors.Is(err, storetest.ErrInjected) {
-		t.Fatalf("a redemption whose write fails: %v", err)
-	}
+	r.expectRedeem(t, code, storetest.ErrInjected) // a redemption whose write fails
 	r.faulty.Heal()
 	r.clock.Advance(expires.Sub(r.clock.Now()))
 	if _, err := r.Peek(t.Context(), code, ""); !errors.Is(err, ErrUnknown) {
 		t.Errorf("past its life: %v", err)
 	}
-	if _, err := r.Redeem(t.Context(), code, "", 0); !errors.Is(err, ErrUnknown) {
-		t.Errorf("redeemed past its life: %v", err)
-	}
+	r.expectRedeem(t, code, ErrUnknown) // redeemed past its life
 	r.clock.Jump(-time.Minute)
-	if _, err := r.Redeem(t.Context(), code, "", 0); err != nil {
-		t.Errorf("in its life: %v", err)
-	}
+	r.expectRedeem(t, code, nil) // in its life
 }
 
 // TestNoClaimIsRedeemedTwiceThroughACrash checks that a crash during a redemption never
@@ -271,9 +267,7 @@ func TestCodesAreNotStored(t *testing.T) {
 	t.Parallel()
 	r := newRig()
 	code, _ := issued(t, r, 0)
-	if _, err := r.Redeem(t.Context(), code, "", 0); err != nil {
-		t.Fatal(err)
-	}
+	r.expectRedeem(t, code, nil)
 	if err := storetest.Scan(r.memory, code, code[12:]); err != nil {
 		t.Error(err)
 	}
@@ -286,19 +280,13 @@ func TestADamagedClaimShowsNothing(t *testing.T) {
 	path, _ := parse(code)
 	stored, _ := foldersOf(r.memory)
 	for _, text := range []string{`{"schema":1,"digest":`, `{"schema":9}`, `[]`} {
-		if err := stored.In(path.day).PutRaw(t.Context(), path.id, []byte(text)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, stored.In(path.day).PutRaw(t.Context(), path.id, []byte(text)))
 		if _, err := r.Redeem(t.Context(), code, "", 0); err == nil || errors.Is(err, ErrUnknown) || strings.Contains(err.Error(), code) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
 	// An entry at the right place that has another digest does not count.
 	other := `{"schema":1,"digest":"` + path.id + long(32) + `","key_id":"k1","version":3,"expires":"2027-01-01T00:00:00Z"}`
-	if err := stored.In(path.day).PutRaw(t.Context(), path.id, []byte(other)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := r.Redeem(t.Context(), code, "", 0); !errors.Is(err, ErrUnknown) {
-		t.Errorf("another digest: %v", err)
-	}
+	must(t, stored.In(path.day).PutRaw(t.Context(), path.id, []byte(other)))
+	r.expectRedeem(t, code, ErrUnknown)
 }

@@ -60,23 +60,16 @@ func TestARedemptionDuringATickIsToldByTheNext(t *testing.T) {
 	}
 	first, _ := issued(t, r, 0)
 	second, _ := r.issue(t, delivery("k2", 1, Offer{Version: 1}))
-	redeem := func(code string) {
-		if _, err := r.Redeem(t.Context(), code, "", 0); err != nil {
-			t.Error(err)
-		}
-	}
-	redeem(first)
+	r.expectRedeem(t, first, nil)
 	during := false
 	r.faulty.After(func(op storetest.Op) {
 		if op.Kind == storetest.List && op.Path != "claimend/" && strings.HasPrefix(op.Path, "claimend/") && !during {
 			during = true
-			redeem(second)
+			r.expectRedeem(t, second, nil)
 		}
 	})
 	for range 2 {
-		if err := r.Tick(t.Context(), tell); err != nil {
-			t.Error(err)
-		}
+		must(t, r.Tick(t.Context(), tell))
 	}
 	if want := []string{"k1.7", "k2.1"}; !during || !slices.Equal(told, want) || len(r.memory.Paths("claimend/")) > 0 {
 		t.Errorf("told are %q, want %q; filed are %q", told, want, r.memory.Paths("claimend/"))
@@ -188,9 +181,7 @@ func TestAClaimThatStorageDoesNotGiveHoldsNoOtherUp(t *testing.T) {
 	}
 	r.faulty.Heal()
 	r.clock.Advance(removeOldAgain)
-	if err := r.Tick(t.Context(), nil); err != nil {
-		t.Error(err)
-	}
+	must(t, r.Tick(t.Context(), nil))
 	if left := append(r.memory.Paths("claim/"), r.memory.Paths("claimend/")...); len(left) != 0 {
 		t.Errorf("left in the end: %v", left)
 	}

@@ -362,9 +362,7 @@ func TestDueInLooksOnlyWhereSomethingIs(t *testing.T) {
 			t.Errorf("DueIn(%d) = %v, %v", m, ids, err)
 		}
 	}
-	if got := w.counting.Total().All(); got != 0 {
-		t.Errorf("it cost %v", w.counting.Ops())
-	}
+	w.expectCost("reading empty minutes", storetest.Counts{})
 }
 
 // TestSweepDoesNotCloseTheMinute checks that reading the open minute leaves its entries for

@@ -104,9 +104,7 @@ func TestMadeUpIDsAreKnownByTheirMarks(t *testing.T) {
 	right("after a start")
 	w.counting.Reset()
 	w.checkMarks()
-	if got := w.counting.Total().All(); got != 0 {
-		t.Errorf("to check again took %d operations", got)
-	}
+	w.expectCost("to check again", storetest.Counts{})
 }
 
 // TestNothingIsRefusedByMarksWhereAnotherVersionHasMadeKeys checks that ids without marks

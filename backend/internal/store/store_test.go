@@ -148,6 +148,14 @@ func (w *world) expectTick(want ...string) {
 	}
 }
 
+// expectCost checks the operations of storage since the last start or reset.
+func (w *world) expectCost(what string, want storetest.Counts) {
+	w.t.Helper()
+	if got := w.counting.Total(); got != want {
+		w.t.Errorf("%s cost %v, want %v: %v", what, got, want, w.counting.Ops())
+	}
+}
+
 func (w *world) raw(path, value string) {
 	w.t.Helper()
 	must(w.t, w.memory.Put(w.t.Context(), &logical.StorageEntry{Key: path, Value: []byte(value)}))
@@ -177,16 +185,12 @@ func minuteOf(t time.Time) int64 { return t.Unix() / 60 }
 func TestOpenCostsTheSameForAnyNumberOfKeys(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	if got := w.counting.Total(); got != (storetest.Counts{Get: 1, Put: 1, List: 1}) {
-		t.Errorf("the first start cost %v", got)
-	}
+	w.expectCost("the first start", storetest.Counts{Get: 1, Put: 1, List: 1})
 	for i := range 3000 {
 		w.create(fmt.Sprintf("k%d", i), minutes(i))
 	}
 	w.restart()
-	if got := w.counting.Total(); got != (storetest.Counts{Get: 1, List: 1}) {
-		t.Errorf("a start cost %v", got)
-	}
+	w.expectCost("a start", storetest.Counts{Get: 1, List: 1})
 }
 
 func TestReadOnlyNodeDoesNotSetUp(t *testing.T) {
@@ -215,9 +219,7 @@ func TestWritesOfEachOperation(t *testing.T) {
 	}
 	w.counting.Reset()
 	k = w.commit(k, minutes(90))
-	if got := w.counting.Total(); got != (storetest.Counts{Put: 1}) {
-		t.Errorf("the same due time took %v", got)
-	}
+	w.expectCost("the same due time", storetest.Counts{Put: 1})
 	w.counting.Reset()
 	for range 3 {
 		if got := w.key("b"); got != k {
@@ -258,9 +260,7 @@ func TestRolesAndConfigAreReadOnce(t *testing.T) {
 			t.Fatalf("Config = %v, %v", got, err)
 		}
 	}
-	if got := w.counting.Total(); got != (storetest.Counts{Get: 2}) {
-		t.Errorf("reads took %v", got)
-	}
+	w.expectCost("reads", storetest.Counts{Get: 2})
 	must(t, w.store.DeleteRole(t.Context(), "r"))
 	if got := w.role(); got != nil {
 		t.Errorf("a deleted role is still there: %v", got)

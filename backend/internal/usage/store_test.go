@@ -57,17 +57,13 @@ func newStore(tracker *usage.Tracker, s logical.Storage) *usage.Store {
 
 func flush(t *testing.T, b *usage.Store, now time.Time) {
 	t.Helper()
-	if err := b.Flush(t.Context(), now, week); err != nil {
-		t.Fatalf("flush: %v", err)
-	}
+	must(t, b.Flush(t.Context(), now, week))
 }
 
 func count(t *testing.T, b *usage.Store, id string, now time.Time) uint64 {
 	t.Helper()
 	use, err := b.Read(t.Context(), id, now)
-	if err != nil {
-		t.Fatalf("read: %v", err)
-	}
+	must(t, err)
 	return use[1].Count
 }
 
@@ -93,9 +89,7 @@ func TestWritesAreBoundedAt100000ActiveKeys(t *testing.T) {
 	t.Parallel()
 	const keys = 100_000
 	memory := storetest.NewMemory()
-	s := &shelf{Storage: memory}
-	tracker := usage.New(start)
-	b := newStore(tracker, s)
+	s, tracker, b := opened(memory, start)
 	id := func(i int) string { return fmt.Sprintf("key%09d", i) }
 	var networks [][]record.Network
 	for i := range 250 {
@@ -135,8 +129,7 @@ func TestWritesAreBoundedAt100000ActiveKeys(t *testing.T) {
 func TestNothingToFlushCostsNothing(t *testing.T) {
 	t.Parallel()
 	counting := storetest.NewCounting(storetest.NewMemory())
-	tracker := usage.New(start)
-	b := newStore(tracker, counting)
+	_, tracker, b := opened(counting, start)
 	flush(t, b, start)
 	if got := counting.Total(); got.All() != 0 {
 		t.Errorf("a first flush with nothing to store: %s", got)
@@ -166,8 +159,7 @@ func TestAFlushThatIsCutOffLosesOnlyWhatWasNotFlushed(t *testing.T) {
 	// Long names make a page that is to be split out of few keys.
 	source := func(n int) string { return fmt.Sprintf("caller|%s%d", strings.Repeat("s", 100), n) }
 	filled := storetest.NewMemory()
-	tracker := usage.New(start)
-	b := newStore(tracker, filled)
+	_, tracker, b := opened(filled, start)
 	for i := range keys {
 		tracker.Record(start, id(i), 1, source(1), true)
 	}
@@ -179,9 +171,7 @@ func TestAFlushThatIsCutOffLosesOnlyWhatWasNotFlushed(t *testing.T) {
 		what, crash := fault.String(), fault.Rest
 		memory := filled.Clone()
 		faulty := storetest.NewFaulty(memory)
-		s := &shelf{Storage: faulty}
-		tracker := usage.New(at(time.Hour))
-		b := newStore(tracker, s)
+		s, tracker, b := opened(faulty, at(time.Hour))
 		for i := range keys {
 			tracker.Record(at(time.Hour), id(i), 1, source(2), true)
 		}
@@ -232,9 +222,7 @@ func TestPagesAgainstATwin(t *testing.T) {
 	for seed := range uint64(4) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		faulty := storetest.NewFaulty(storetest.NewMemory())
-		s := &shelf{Storage: faulty}
-		tracker := usage.New(start)
-		b := newStore(tracker, s)
+		s, tracker, b := opened(faulty, start)
 		twin, stale := map[string]uint64{}, map[string]uint64{}
 		exact := seed%2 == 0
 		wrong := func(got, want uint64) bool { return got < want || exact && got > want }
@@ -294,9 +282,7 @@ func sample(m map[string]uint64) map[string]uint64 {
 
 func TestMinutesAndHours(t *testing.T) {
 	t.Parallel()
-	s := &shelf{Storage: storetest.NewMemory()}
-	tracker := usage.New(start)
-	b := newStore(tracker, s)
+	s, tracker, b := opened(storetest.NewMemory(), start)
 	for m := range 200 {
 		tracker.Record(at(time.Duration(m)*time.Minute), "k", 1, "c|eu", true)
 		if m%50 == 0 {
@@ -308,9 +294,7 @@ func TestMinutesAndHours(t *testing.T) {
 	now := at(199 * time.Minute)
 	source := func() usage.Source {
 		use, err := b.Read(t.Context(), "k", now)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return use[1].Sources["c|eu"]
 	}
 	got := source()
@@ -339,16 +323,12 @@ func TestMinutesAndHours(t *testing.T) {
 // 100,000 past hours fills neither memory nor the page.
 func TestReportsFromThePastAreBoundedInMemory(t *testing.T) {
 	t.Parallel()
-	s := &shelf{Storage: storetest.NewMemory()}
-	tracker := usage.New(start)
-	b := newStore(tracker, s)
+	s, tracker, b := opened(storetest.NewMemory(), start)
 	for h := range 100_000 {
 		tracker.Add(start.Add(-time.Duration(h)*time.Hour), "k", 1, "c|eu", usage.Counts{Accepted: 1})
 	}
 	use, err := b.Read(t.Context(), "k", start)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if src := use[1].Sources["c|eu"]; src.Count != 100_000 || len(src.Hours) > 31*24+1 || len(src.Minutes) > 60 {
 		t.Errorf("count %d, %d hours, %d minutes", src.Count, len(src.Hours), len(src.Minutes))
 	}
@@ -380,9 +360,7 @@ func TestADeletedKeyLeavesItsPage(t *testing.T) {
 // one is damaged.
 func TestADamagedPageHoldsNothingElseUp(t *testing.T) {
 	t.Parallel()
-	s := &shelf{Storage: storetest.NewMemory()}
-	tracker := usage.New(start)
-	b := newStore(tracker, s)
+	s, tracker, b := opened(storetest.NewMemory(), start)
 	for i := range 10_000 {
 		tracker.Record(start, fmt.Sprintf("key%09d", i), 1, "c|eu", true)
 	}
@@ -391,9 +369,7 @@ func TestADamagedPageHoldsNothingElseUp(t *testing.T) {
 	if err != nil || len(pages) < 2 {
 		t.Fatalf("pages %q, %v", pages, err)
 	}
-	if err := pagesIn(s).PutRaw(t.Context(), pages[0], []byte(`{"schema":1,"keys":[`)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, pagesIn(s).PutRaw(t.Context(), pages[0], []byte(`{"schema":1,"keys":[`)))
 	for i := range 10_000 {
 		tracker.Record(at(time.Minute), fmt.Sprintf("key%09d", i), 1, "c|eu", true)
 	}
@@ -430,9 +406,7 @@ func TestAPageThatStorageDoesNotReadHoldsNothingElseUp(t *testing.T) {
 	}
 	faulty.Heal()
 	page, err := memory.Get(t.Context(), "usage/1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if n := strings.Count(string(page.Value), `"key`); n < 20 {
 		t.Errorf("the page that can be read has %d keys", n)
 	}
@@ -452,12 +426,8 @@ func TestANoteThatIsWrittenLateHidesNoOther(t *testing.T) {
 	if err := b.RetryFirstUses(t.Context(), tracker.Record(start, "k", 1, "c|us", true)); err == nil {
 		t.Fatal("a write that fails is said to be done")
 	}
-	if err := b.RetryFirstUses(t.Context(), tracker.Record(start, "k", 1, "c|eu", true)); err != nil {
-		t.Fatal(err)
-	}
-	if err := faulty.Release(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, b.RetryFirstUses(t.Context(), tracker.Record(start, "k", 1, "c|eu", true)))
+	must(t, faulty.Release())
 	crashed := newStore(usage.New(at(time.Hour)), s)
 	crashed.Recover(t.Context())
 	wantLaggard(t, "after a crash", crashed, rolling("k"), at(100*time.Hour), "eu")
@@ -529,9 +499,7 @@ func TestTotalsOutliveHours(t *testing.T) {
 		}
 	}
 	for _, h := range []int{hours - 1, hours} {
-		if err := b.Flush(t.Context(), at(time.Duration(h)*time.Hour), week); err != nil {
-			t.Fatal(err)
-		}
+		flush(t, b, at(time.Duration(h)*time.Hour))
 		tracker.Record(at(time.Duration(h)*time.Hour), "k", 1, "c|0", false)
 	}
 	if s.largest > 40<<10 {
