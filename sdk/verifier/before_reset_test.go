@@ -22,11 +22,8 @@ func TestAFlappingVaultCutsNobodyOff(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		for _, restarts := range []bool{false, true} {
 			inBubbleNamed(t, fmt.Sprintf("failover=%t restarts=%t", failover, restarts), func(t *testing.T) {
-				e, m := newEngine(), newMachine(t)
-				_, good := e.key(t)
+				e, m, v, _, good := withCacheFile(t)
 				revoked, gone := e.key(t)
-				v := m.start(e)
-				v.accepts(good)
 				v.accepts(gone)
 				time.Sleep(30 * time.Minute)
 				e.set(func() { e.down, e.refuse = true, func(verifier.LookupRequest) bool { return true } })

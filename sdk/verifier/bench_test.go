@@ -38,6 +38,11 @@ var (
 	million  = sync.OnceValue(func() *population { return populate(1_000_000) })
 )
 
+var populations = []struct {
+	name string
+	of   func() *population
+}{{"keys=1", onlyOne}, {"keys=1000", thousand}, {"keys=1000000", million}}
+
 func heap() uint64 {
 	runtime.GC()
 	runtime.GC()
@@ -215,10 +220,7 @@ func BenchmarkVerifySHA256Floor(b *testing.B) {
 }
 
 func BenchmarkVerifyHit(b *testing.B) {
-	for _, c := range []struct {
-		name string
-		of   func() *population
-	}{{"keys=1", onlyOne}, {"keys=1000", thousand}, {"keys=1000000", million}} {
+	for _, c := range populations {
 		b.Run(c.name, func(b *testing.B) {
 			p := c.of()
 			var r requests
@@ -295,10 +297,7 @@ func BenchmarkVerifyBesideItsHash(b *testing.B) {
 }
 
 func BenchmarkVerifyHitParallel(b *testing.B) {
-	for _, c := range []struct {
-		name string
-		of   func() *population
-	}{{"keys=1", onlyOne}, {"keys=1000", thousand}, {"keys=1000000", million}} {
+	for _, c := range populations {
 		for _, goroutines := range []int{1, 2, 4, 8} {
 			b.Run(fmt.Sprintf("%s/goroutines=%d", c.name, goroutines), func(b *testing.B) {
 				p := c.of()

@@ -7,10 +7,7 @@ import "testing"
 // TestOnlyAnswersOfTheFeedHaveToBeWrittenInTime checks that a record that waits for the next answer does not
 // make the file count as late.
 func TestOnlyAnswersOfTheFeedHaveToBeWrittenInTime(t *testing.T) {
-	v, err := New(Config{Engine: onVault{}, Name: "edge-1", CacheFile: t.TempDir() + "/cache"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	v := newVerifier(t, Config{Engine: onVault{}, Name: "edge-1", CacheFile: t.TempDir() + "/cache"})
 	c := v.file
 	c.open = true
 	c.enqueue(change{entry: &entry{}})

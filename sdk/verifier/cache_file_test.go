@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -50,10 +51,7 @@ func (m *machine) start(e verifier.Engine, change ...func(*verifier.Config)) *ed
 	for _, f := range change {
 		f(&c)
 	}
-	v, err := verifier.New(c)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	v := must(verifier.New(c))
 	on := m.on
 	v.SetMachine(m.boot, func() time.Duration { return time.Since(on) + time.Duration(m.suspended.Load()) }, func() time.Time { return time.Now().Add(m.ahead) })
 	if m.fault != nil {
@@ -62,34 +60,37 @@ func (m *machine) start(e verifier.Engine, change ...func(*verifier.Config)) *ed
 	ctx, cancel := context.WithCancel(m.t.Context())
 	ran := make(chan error, 1)
 	go func() { ran <- v.Run(ctx) }()
-	var stopped bool
-	stop := func() {
-		if !stopped {
-			stopped = true
-			if m.runEnds {
-				cancel()
-				time.Sleep(time.Second)
-			}
-			_ = v.Close(context.WithoutCancel(ctx))
+	stop := sync.OnceFunc(func() {
+		if m.runEnds {
 			cancel()
-			if err := <-ran; !errors.Is(err, context.Canceled) {
-				m.t.Errorf("Run ended with %v", err)
-			}
+			time.Sleep(time.Second)
 		}
-	}
+		_ = v.Close(context.WithoutCancel(ctx))
+		cancel()
+		if err := <-ran; !errors.Is(err, context.Canceled) {
+			m.t.Errorf("Run ended with %v", err)
+		}
+	})
 	m.t.Cleanup(stop)
 	time.Sleep(10 * time.Millisecond)
 	synctest.Wait()
 	return &edge{Verifier: v, t: m.t, stop: stop}
 }
 
+// withCacheFile returns an engine with one key, and a machine whose verifier has accepted it.
+func withCacheFile(t *testing.T) (e *engine, m *machine, v *edge, id, apiKey string) {
+	t.Helper()
+	e, m = newEngine(), newMachine(t)
+	id, apiKey = e.key(t)
+	v = m.start(e)
+	v.accepts(apiKey)
+	return e, m, v, id, apiKey
+}
+
 // crash leaves a copy of the file as it is, as if the process had been killed now.
 func (m *machine) crash() {
 	m.t.Helper()
-	content, err := os.ReadFile(m.file)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	content := must(os.ReadFile(m.file))
 	m.file += "x"
 	m.write(content)
 }
@@ -154,10 +155,7 @@ func TestAVerifierStartsWithoutVault(t *testing.T) {
 // TestNothingIsAcceptedFromTheFileBeforeVaultWasAsked lets Vault hang when the verifier starts.
 func TestNothingIsAcceptedFromTheFileBeforeVaultWasAsked(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e, m := newEngine(), newMachine(t)
-		_, apiKey := e.key(t)
-		v := m.start(e)
-		v.accepts(apiKey)
+		e, m, v, _, apiKey := withCacheFile(t)
 		time.Sleep(2 * time.Second)
 		v.stop()
 		e.set(func() { e.hang = true })
@@ -174,11 +172,8 @@ func TestNothingIsAcceptedFromTheFileBeforeVaultWasAsked(t *testing.T) {
 // no look-ups, hears of what has changed meanwhile, and takes the place of the one before.
 func TestTheNextProcessGoesOnFromTheFile(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e, m := newEngine(), newMachine(t)
-		_, apiKey := e.key(t)
+		e, m, v, _, apiKey := withCacheFile(t)
 		revoked, gone := e.key(t)
-		v := m.start(e)
-		v.accepts(apiKey)
 		v.accepts(gone)
 		time.Sleep(2 * time.Second)
 		m.crash()
@@ -261,10 +256,7 @@ func TestWhatWasConfirmedIsInTheFile(t *testing.T) {
 	}
 	for name, change := range changes {
 		inBubbleNamed(t, name, func(t *testing.T) {
-			e, m := newEngine(), newMachine(t)
-			id, apiKey := e.key(t)
-			v := m.start(e)
-			v.accepts(apiKey)
+			e, m, _, id, apiKey := withCacheFile(t)
 			time.Sleep(5 * time.Second)
 			// Nothing can be looked up, so the file has no newer record. After a failover, the verifier has to
 			// look up all keys before it confirms that.
@@ -277,8 +269,7 @@ func TestWhatWasConfirmedIsInTheFile(t *testing.T) {
 			}
 			m.crash()
 			e.setDown(true)
-			v = m.start(e)
-			v.unavailable(apiKey)
+			m.start(e).unavailable(apiKey)
 		})
 	}
 }
@@ -419,16 +410,10 @@ func TestAFileThatCountsAsNone(t *testing.T) {
 		"the wall clock is set ahead, after a reboot": {func(m *machine, _ []byte) { m.ahead = time.Hour; m.reboot() }, false},
 	} {
 		inBubbleNamed(t, name, func(t *testing.T) {
-			e, m := newEngine(), newMachine(t)
-			_, apiKey := e.key(t)
-			v := m.start(e)
-			v.accepts(apiKey)
+			e, m, v, _, apiKey := withCacheFile(t)
 			time.Sleep(5 * time.Second)
 			v.stop()
-			content, err := os.ReadFile(m.file)
-			if err != nil {
-				t.Fatal(err)
-			}
+			content := must(os.ReadFile(m.file))
 			if strings.Contains(string(content), apiKey[len(apiKey)-20:]) {
 				t.Error("the file has a part of a key")
 			}
@@ -455,10 +440,7 @@ func TestAFileThatCountsAsNone(t *testing.T) {
 // TestAFileOfAnotherMountCountsAsNone checks that keys of one mount are not accepted for another.
 func TestAFileOfAnotherMountCountsAsNone(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e, m := newEngine(), newMachine(t)
-		_, apiKey := e.key(t)
-		v := m.start(e)
-		v.accepts(apiKey)
+		e, m, v, _, apiKey := withCacheFile(t)
 		time.Sleep(2 * time.Second)
 		v.stop()
 		e.setDown(true)
@@ -501,10 +483,7 @@ func TestTheShorterMaxStaleCounts(t *testing.T) {
 // Vault until the first one has ended.
 func TestOneProcessUsesTheFile(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e, m := newEngine(), newMachine(t)
-		_, apiKey := e.key(t)
-		first := m.start(e)
-		first.accepts(apiKey)
+		e, m, first, _, apiKey := withCacheFile(t)
 		time.Sleep(5 * time.Second)
 		e.setDown(true)
 		second := m.start(e)
@@ -563,11 +542,7 @@ func TestAFileDoesNotGrowFromStartToStart(t *testing.T) {
 			v.accepts(apiKey)
 			time.Sleep(3 * time.Minute)
 			v.stop()
-			info, err := os.Stat(m.file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			sizes = append(sizes, info.Size())
+			sizes = append(sizes, must(os.Stat(m.file)).Size())
 		}
 		if sizes[4] > sizes[0]*3/2 {
 			t.Errorf("after each start the file has %d bytes", sizes)
@@ -579,10 +554,7 @@ func TestAFileDoesNotGrowFromStartToStart(t *testing.T) {
 // one could be there again, without the changes since.
 func TestAFileThatMayComeBackIsDeleted(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e, m := newEngine(), newMachine(t)
-		_, apiKey := e.key(t)
-		v := m.start(e)
-		v.accepts(apiKey)
+		e, m, v, _, apiKey := withCacheFile(t)
 		time.Sleep(2 * time.Second)
 		v.stop()
 		m.fault = func(operation string) error {
@@ -603,10 +575,7 @@ func TestAFileThatMayComeBackIsDeleted(t *testing.T) {
 // verifier looks it up before the feed has named it, and so does not need to do that again.
 func TestAKeyThatWasLookedUpBeforeTheFeedNamedItIsInTheFile(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e, m := newEngine(), newMachine(t)
-		id, apiKey := e.key(t)
-		v := m.start(e)
-		v.accepts(apiKey)
+		e, m, v, id, apiKey := withCacheFile(t)
 		time.Sleep(2 * time.Second)
 		e.change(id, func(*record.Record) {})
 		v.refuses(record.CodeNotFound, newToken(t, id))
@@ -636,11 +605,8 @@ func (f failing) Sync(context.Context, verifier.SyncRequest) (verifier.SyncAnswe
 func TestAFileThatIsReadSlowly(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		inBubbleNamed(t, fmt.Sprint("failover=", failover), func(t *testing.T) {
-			e, m := newEngine(), newMachine(t)
-			_, apiKey := e.key(t)
+			e, m, v, _, apiKey := withCacheFile(t)
 			revoked, gone := e.key(t)
-			v := m.start(e)
-			v.accepts(apiKey)
 			v.accepts(gone)
 			time.Sleep(5 * time.Second)
 			v.stop()
@@ -671,10 +637,7 @@ func TestFiftyThousandKeysAreReadyInASecond(t *testing.T) {
 		keys = 5_000
 	}
 	e := newEngine()
-	apiKeys := make([]string, keys)
-	for i := range apiKeys {
-		_, apiKeys[i] = e.key(t)
-	}
+	_, apiKeys := e.manyKeys(t, keys)
 	path := filepath.Join(t.TempDir(), "cache")
 	v := start(t, e, func(c *verifier.Config) { c.CacheFile, c.FirstFill = path, true })
 	for v.Health().CachedKeys < keys {
@@ -689,9 +652,7 @@ func TestFiftyThousandKeysAreReadyInASecond(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	ready := time.Now()
-	for _, apiKey := range apiKeys {
-		v.accepts(apiKey)
-	}
+	v.acceptsAll(apiKeys)
 	t.Logf("%d keys were read in %s, and ready %s after the first request", keys, failed.Sub(began), ready.Sub(failed))
 	if ready.Sub(failed) > time.Second {
 		t.Errorf("the keys were ready %s after the first request to Vault had failed", ready.Sub(failed))

@@ -13,11 +13,7 @@ import (
 
 func TestRevocationIsRefusedWithinThePoll(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t)
 		e.revoke(id)
 		time.Sleep(poll)
 		v.refuses(record.CodeRevoked, apiKey)
@@ -36,21 +32,16 @@ func TestChangedKeysAreFetchedAgainAtOnce(t *testing.T) {
 		e := newEngine()
 		id, apiKey := e.key(t)
 		other, _ := e.key(t) // not cached, so that nobody asks for it
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		v.accepts(apiKey)
 		second := e.rotate(t, id, time.Hour)
 		e.rotate(t, other, time.Hour)
 		time.Sleep(poll)
-		asked := e.asked()
-		if asked != 2 {
-			t.Errorf("%d lookups, want the first and one for the change", asked)
-		}
+		const asked = 2 // the first one, and one for the change
+		e.wantLookups(t, asked)
 		v.accepts(second)
 		v.accepts(apiKey)
-		if e.asked() != asked {
-			t.Error("a use had to ask for a record that was to be there")
-		}
+		e.wantLookups(t, asked) // the record was there already
 	})
 }
 
@@ -59,11 +50,7 @@ func TestChangedKeysAreFetchedAgainAtOnce(t *testing.T) {
 // a revocation.
 func TestAChangedKeyIsNotAcceptedFromTheRecordBefore(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t)
 		e.set(func() { e.refuse = func(verifier.LookupRequest) bool { return true } })
 		e.change(id, func(*record.Record) {})
 		time.Sleep(poll)
@@ -75,10 +62,7 @@ func TestAChangedKeyIsNotAcceptedFromTheRecordBefore(t *testing.T) {
 
 func TestARecordReadBeforeARevocationIsNotCachedAfterIt(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		e, v, id, apiKey := withKey(t)
 		// The record is read now, and arrives after the feed has named the revocation. The
 		// request began before that, so either answer is right.
 		e.set(func() { e.delay = 1500 * time.Millisecond })
@@ -134,19 +118,16 @@ func TestAPageReadBeforeARevocationIsNotAcceptedAfterIt(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
 		id, apiKey := e.key(t)
-		other, otherKey := e.key(t)
+		_, otherKey := e.key(t)
 		e.pageDelay = func() time.Duration { return 1500 * time.Millisecond }
-		v := start(t, e, func(c *verifier.Config) { c.FirstFill = true })
-		synctest.Wait() // the page is read, and on its way
+		v := polled(t, e, func(c *verifier.Config) { c.FirstFill = true }) // the page is read, and on its way
 		e.revoke(id)
 		time.Sleep(2 * poll)
 		if n := v.Health().CachedKeys; n != 2 {
 			t.Fatalf("%d keys are cached: the page has not arrived", n)
 		}
 		v.accepts(otherKey)
-		if e.asked() != 1 {
-			t.Errorf("key %s, which has not changed, is not taken from the page", other)
-		}
+		e.wantLookups(t, 1) // the key that has not changed is taken from the page
 		v.refuses(record.CodeRevoked, apiKey)
 	})
 }
@@ -155,11 +136,7 @@ func TestAPageReadBeforeARevocationIsNotAcceptedAfterIt(t *testing.T) {
 // is fetched because the feed has named its key.
 func TestARecordFetchedBeforeARevocationIsNotAcceptedAfterIt(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t)
 		e.change(id, func(*record.Record) {})
 		e.set(func() {
 			e.spoilLook = func(*verifier.LookupAnswer) {
@@ -176,10 +153,7 @@ func TestARecordFetchedBeforeARevocationIsNotAcceptedAfterIt(t *testing.T) {
 
 func TestAChangeOfARoleHasItsRecordsRevalidated(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		_, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		e, v, _, apiKey := withKey(t)
 		v.accepts(apiKey, verifier.Check{Scopes: []string{"orders:write"}})
 		e.changeRole(func(r *record.Record) { r.Scopes = []string{"orders:read"} })
 		time.Sleep(poll)
@@ -190,24 +164,13 @@ func TestAChangeOfARoleHasItsRecordsRevalidated(t *testing.T) {
 
 func TestANewEpochHasAllRevalidated(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t)
 		time.Sleep(time.Minute)
 		asked := e.asked()
-		e.restart() // with a revocation that its feed does not name
-		e.set(func() {
-			r := *e.keys[id]
-			r.Versions = append([]record.Version(nil), r.Versions...)
-			r.Versions[0].State = record.StateRevoked
-			e.keys[id] = &r
-		})
+		e.revoke(id)
+		e.restart() // its feed does not name the revocation
 		time.Sleep(poll)
-		if n := e.asked() - asked; n != 1 {
-			t.Errorf("a new epoch has one cached key looked up %d times", n)
-		}
+		e.wantLookups(t, asked+1)
 		v.refuses(record.CodeRevoked, apiKey)
 	})
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier"
@@ -22,18 +21,11 @@ func TestEveryCachedKeyIsConfirmedAfterAReset(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
 		const keys = 1800
-		ids, apiKeys := make([]string, keys), make([]string, keys)
-		for i := range keys {
-			ids[i], apiKeys[i] = e.key(t)
-		}
+		ids, apiKeys := e.manyKeys(t, keys)
 		v := start(t, e)
-		for _, apiKey := range apiKeys {
-			v.accepts(apiKey)
-		}
+		v.acceptsAll(apiKeys)
 		time.Sleep(time.Minute)
-		for _, apiKey := range apiKeys[keys-20:] {
-			v.accepts(apiKey)
-		}
+		v.acceptsAll(apiKeys[keys-20:])
 		time.Sleep(time.Minute)
 		if h := v.Health(); h.CachedKeys != keys || h.ConfirmedKeys != keys {
 			t.Errorf("before the failover %d of %d keys are confirmed", h.ConfirmedKeys, h.CachedKeys)
@@ -61,9 +53,7 @@ func TestEveryCachedKeyIsConfirmedAfterAReset(t *testing.T) {
 			e.down = true
 		})
 		time.Sleep(9 * time.Minute)
-		for _, apiKey := range apiKeys {
-			v.accepts(apiKey)
-		}
+		v.acceptsAll(apiKeys)
 	})
 }
 
@@ -71,36 +61,25 @@ func TestEveryCachedKeyIsConfirmedAfterAReset(t *testing.T) {
 // fail. Vault is back for some seconds, and then away for long. All keys are accepted meanwhile.
 func TestKeysInUseAreConfirmedToo(t *testing.T) {
 	for _, restarts := range []bool{true, false} {
-		t.Run(fmt.Sprint("the engine starts again: ", restarts), func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				apiKeys := make([]string, 700)
-				for i := range apiKeys {
-					_, apiKeys[i] = e.key(t)
-				}
-				v := start(t, e)
-				for _, apiKey := range apiKeys {
-					v.accepts(apiKey)
-				}
-				time.Sleep(10 * time.Minute)
-				for _, apiKey := range apiKeys {
-					v.accepts(apiKey)
-				}
-				e.set(func() { e.down = true })
-				time.Sleep(8 * time.Minute)
-				e.set(func() { e.down, e.refuse = false, func(verifier.LookupRequest) bool { return true } })
-				if restarts {
-					e.restart()
-				}
-				time.Sleep(3 * time.Second)
-				e.set(func() { e.refuse = nil })
-				time.Sleep(3 * time.Second)
-				e.set(func() { e.down = true })
-				time.Sleep(9 * time.Minute)
-				for _, apiKey := range apiKeys {
-					v.accepts(apiKey)
-				}
-			})
+		inBubbleNamed(t, fmt.Sprint("the engine starts again: ", restarts), func(t *testing.T) {
+			e := newEngine()
+			_, apiKeys := e.manyKeys(t, 700)
+			v := start(t, e)
+			v.acceptsAll(apiKeys)
+			time.Sleep(10 * time.Minute)
+			v.acceptsAll(apiKeys)
+			e.set(func() { e.down = true })
+			time.Sleep(8 * time.Minute)
+			e.set(func() { e.down, e.refuse = false, func(verifier.LookupRequest) bool { return true } })
+			if restarts {
+				e.restart()
+			}
+			time.Sleep(3 * time.Second)
+			e.set(func() { e.refuse = nil })
+			time.Sleep(3 * time.Second)
+			e.set(func() { e.down = true })
+			time.Sleep(9 * time.Minute)
+			v.acceptsAll(apiKeys)
 		})
 	}
 }
@@ -109,25 +88,16 @@ func TestKeysInUseAreConfirmedToo(t *testing.T) {
 // could not be reported, it does not say so: they are unknown.
 func TestAVerifierSignsOff(t *testing.T) {
 	for name, fails := range map[string]bool{"all is reported": false, "a report fails": true} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				_, apiKey := e.key(t)
-				v := start(t, e)
-				synctest.Wait()
-				v.accepts(apiKey)
-				e.set(func() { e.noReports = fails })
-				if err := v.Close(t.Context()); (err != nil) != fails {
-					t.Errorf("Close returns %v", err)
-				}
-				v.unavailable(apiKey)
-				e.set(func() {
-					last := e.syncs[len(e.syncs)-1]
-					if last.Stopped == fails || last.Boot != e.syncs[0].Boot || last.Verifier != "edge-1" {
-						t.Errorf("the last request is %+v", last)
-					}
-				})
-			})
+		inBubbleNamed(t, name, func(t *testing.T) {
+			e, v, _, apiKey := withCachedKey(t)
+			e.set(func() { e.noReports = fails })
+			if err := v.Close(t.Context()); (err != nil) != fails {
+				t.Errorf("Close returns %v", err)
+			}
+			v.unavailable(apiKey)
+			if last := e.lastSync(); last.Stopped == fails || last.Boot != e.syncs[0].Boot || last.Verifier != "edge-1" {
+				t.Errorf("the last request is %+v", last)
+			}
 		})
 	}
 }
@@ -160,20 +130,14 @@ func TestTheLogSaysWhenNoKeyIsAcceptedAnyMore(t *testing.T) {
 // met any.
 func TestAVerifierTellsOfUnknownKeys(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		_, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, _, _ := withCachedKey(t)
 		for i := range 3 {
 			v.refuses("NOT_FOUND", newToken(t, benchID(i)))
 		}
 		time.Sleep(2 * time.Second)
-		e.set(func() {
-			if last := e.syncs[len(e.syncs)-1]; last.Unknown != 3 || last.Accepted != 1 {
-				t.Errorf("it tells %+v", last)
-			}
-		})
+		if last := e.lastSync(); last.Unknown != 3 || last.Accepted != 1 {
+			t.Errorf("it tells %+v", last)
+		}
 	})
 }
 

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
@@ -17,11 +16,7 @@ import (
 func TestALostFeedIsBridgedUpToMaxStale(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		var logged bytes.Buffer
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e, func(c *verifier.Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) })
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t, func(c *verifier.Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) })
 		time.Sleep(time.Second - time.Millisecond)
 		e.set(func() { e.down = true })
 		lost := time.Now().Add(-time.Second + time.Millisecond)
@@ -58,11 +53,7 @@ func TestALostFeedIsBridgedUpToMaxStale(t *testing.T) {
 // asked the feed. The answer may be as old as that.
 func TestMaxStaleCountsFromTheQuestion(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		_, apiKey := e.key(t)
-		v := start(t, e, func(c *verifier.Config) { c.MaxStale = 5 * time.Second })
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, _, apiKey := withCachedKey(t, func(c *verifier.Config) { c.MaxStale = 5 * time.Second })
 		const way = 1500 * time.Millisecond
 		var asked time.Time
 		e.set(func() {
@@ -85,16 +76,10 @@ func TestMaxStaleCountsFromTheQuestion(t *testing.T) {
 func TestRecordsAreRevalidatedWithinFiveMinutes(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
-		var keys, ids []string
-		for range 1200 {
-			id, apiKey := e.key(t)
-			ids, keys = append(ids, id), append(keys, apiKey)
-		}
+		ids, keys := e.manyKeys(t, 1200)
 		v := start(t, e, func(c *verifier.Config) { c.FirstFill = true })
 		time.Sleep(poll)
-		for _, k := range keys {
-			v.accepts(k)
-		}
+		v.acceptsAll(keys)
 		if n := e.asked(); n != 2 {
 			t.Fatalf("%d lookups of a first fill of two pages", n)
 		}
@@ -119,11 +104,7 @@ func TestRecordsAreRevalidatedWithinFiveMinutes(t *testing.T) {
 
 func TestARecordIsNotUsedPastFiveMinutesWhileTheFeedIsWell(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		_, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, _, apiKey := withCachedKey(t)
 		e.set(func() { e.refuse = func(verifier.LookupRequest) bool { return true } })
 		time.Sleep(5*time.Minute - 2*time.Second)
 		v.accepts(apiKey)
@@ -134,94 +115,84 @@ func TestARecordIsNotUsedPastFiveMinutesWhileTheFeedIsWell(t *testing.T) {
 
 func TestNothingIsAcceptedLateOrRefusedEarly(t *testing.T) {
 	for _, rtt := range []time.Duration{0, 4 * time.Millisecond, 120 * time.Millisecond} {
-		t.Run(rtt.String(), func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				id, apiKey := e.key(t)
-				e.set(func() { e.delay = rtt })
-				v := start(t, e)
-				time.Sleep(poll)
-				v.accepts(apiKey)
-				overlap := 3 * time.Second
-				ends := time.Now().Add(overlap)
-				e.rotate(t, id, overlap)
-				accepted, refused := time.Time{}, time.Time{}
-				for time.Now().Before(ends.Add(time.Second)) {
-					before := time.Now()
-					r := v.verify(apiKey)
-					after := time.Now()
-					switch r.Verdict {
-					case verifier.Accepted:
-						accepted = after
-						// The answer to a lookup may arrive after the deadline. What counts
-						// is when the verifier answers.
-						if !after.Before(ends) {
-							t.Fatalf("accepted %s past the deadline", after.Sub(ends))
-						}
-					case verifier.Refused:
-						if refused.IsZero() {
-							refused = after
-						}
-						if after.Before(ends) {
-							t.Fatalf("refused %s before the deadline, asked %s before it", ends.Sub(after), ends.Sub(before))
-						}
-						if r.Code != record.CodeRetired {
-							t.Fatalf("refused for %s", r.Code)
-						}
-					case verifier.Unavailable, verifier.VerdictUnknown:
-						t.Fatalf("unavailable %s from the deadline", time.Until(ends))
+		inBubbleNamed(t, rtt.String(), func(t *testing.T) {
+			e := newEngine()
+			id, apiKey := e.key(t)
+			e.set(func() { e.delay = rtt })
+			v := start(t, e)
+			time.Sleep(poll)
+			v.accepts(apiKey)
+			overlap := 3 * time.Second
+			ends := time.Now().Add(overlap)
+			e.rotate(t, id, overlap)
+			accepted, refused := time.Time{}, time.Time{}
+			for time.Now().Before(ends.Add(time.Second)) {
+				before := time.Now()
+				r := v.verify(apiKey)
+				after := time.Now()
+				switch r.Verdict {
+				case verifier.Accepted:
+					accepted = after
+					// The answer to a lookup may arrive after the deadline. What counts
+					// is when the verifier answers.
+					if !after.Before(ends) {
+						t.Fatalf("accepted %s past the deadline", after.Sub(ends))
 					}
-					time.Sleep(time.Millisecond)
+				case verifier.Refused:
+					if refused.IsZero() {
+						refused = after
+					}
+					if after.Before(ends) {
+						t.Fatalf("refused %s before the deadline, asked %s before it", ends.Sub(after), ends.Sub(before))
+					}
+					if r.Code != record.CodeRetired {
+						t.Fatalf("refused for %s", r.Code)
+					}
+				case verifier.Unavailable, verifier.VerdictUnknown:
+					t.Fatalf("unavailable %s from the deadline", time.Until(ends))
 				}
-				if gap := ends.Sub(accepted); gap > rtt+5*time.Millisecond {
-					t.Errorf("last accepted %s before the deadline", gap)
-				}
-				if late := refused.Sub(ends); late > rtt+5*time.Millisecond {
-					t.Errorf("first refused %s after the deadline", late)
-				}
-			})
+				time.Sleep(time.Millisecond)
+			}
+			if gap := ends.Sub(accepted); gap > rtt+5*time.Millisecond {
+				t.Errorf("last accepted %s before the deadline", gap)
+			}
+			if late := refused.Sub(ends); late > rtt+5*time.Millisecond {
+				t.Errorf("first refused %s after the deadline", late)
+			}
 		})
 	}
 }
 
 func TestTheClockIsVaultsAndNotOurs(t *testing.T) {
 	for _, ahead := range []time.Duration{-time.Hour, time.Hour} {
-		t.Run(ahead.String(), func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				var logged bytes.Buffer
-				e := newEngine()
-				e.set(func() { e.ahead = ahead })
-				id, apiKey := e.key(t)
-				v := start(t, e, func(c *verifier.Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) })
-				synctest.Wait()
-				e.rotate(t, id, 10*time.Second)
-				v.accepts(apiKey)
-				time.Sleep(9 * time.Second)
-				v.accepts(apiKey)
-				time.Sleep(time.Second + 2*time.Millisecond)
-				v.refuses(record.CodeRetired, apiKey)
-				if got := v.Health().Skew; (got + ahead).Abs() > 10*time.Millisecond {
-					t.Errorf("a skew of %s, want %s", got, -ahead)
-				}
-				if n := strings.Count(logged.String(), "the wall clock differs"); n != 1 {
-					t.Errorf("the skew was told %d times:\n%s", n, logged.String())
-				}
-				e.set(func() {
-					if got := e.syncs[len(e.syncs)-1].Skew; (got + ahead).Abs() > 10*time.Millisecond {
-						t.Errorf("sync was told a skew of %s", got)
-					}
-				})
-			})
+		inBubbleNamed(t, ahead.String(), func(t *testing.T) {
+			var logged bytes.Buffer
+			e := newEngine()
+			e.set(func() { e.ahead = ahead })
+			id, apiKey := e.key(t)
+			v := polled(t, e, func(c *verifier.Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) })
+			e.rotate(t, id, 10*time.Second)
+			v.accepts(apiKey)
+			time.Sleep(9 * time.Second)
+			v.accepts(apiKey)
+			time.Sleep(time.Second + 2*time.Millisecond)
+			v.refuses(record.CodeRetired, apiKey)
+			if got := v.Health().Skew; (got + ahead).Abs() > 10*time.Millisecond {
+				t.Errorf("a skew of %s, want %s", got, -ahead)
+			}
+			if n := strings.Count(logged.String(), "the wall clock differs"); n != 1 {
+				t.Errorf("the skew was told %d times:\n%s", n, logged.String())
+			}
+			if got := e.lastSync().Skew; (got + ahead).Abs() > 10*time.Millisecond {
+				t.Errorf("sync was told a skew of %s", got)
+			}
 		})
 	}
 }
 
 func TestScopesNarrowAtTheEndOfTheOverlap(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		e, v, id, apiKey := withKey(t)
 		e.rotate(t, id, 10*time.Second)
 		e.change(id, func(r *record.Record) {
 			r.Versions[0].AcceptedUntil = r.Versions[0].AcceptedUntil.Add(time.Hour)
@@ -235,9 +206,7 @@ func TestScopesNarrowAtTheEndOfTheOverlap(t *testing.T) {
 		if r := v.accepts(apiKey); len(r.Scopes) != 1 || r.Scopes[0] != "orders:read" {
 			t.Errorf("scopes %v", r.Scopes)
 		}
-		if e.asked() != asked {
-			t.Error("asked in the late part of an overlap")
-		}
+		e.wantLookups(t, asked) // none in the late part of an overlap
 		v.refuses(record.CodeInsufficientScope, apiKey, writes)
 	})
 }
@@ -247,8 +216,7 @@ func TestScopesNarrowAtTheEndOfTheOverlap(t *testing.T) {
 func TestAPastedKeyHasOneTimeout(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
-		v := start(t, e, func(c *verifier.Config) { c.VerifyTimeout = time.Second })
-		synctest.Wait()
+		v := polled(t, e, func(c *verifier.Config) { c.VerifyTimeout = time.Second })
 		e.set(func() { e.delay = 900 * time.Millisecond })
 		began := time.Now()
 		v.unavailable(`"legacy-0123456789abcdef"`)

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"testing"
@@ -23,10 +24,7 @@ import (
 // OpenBao counts them in this way.
 func texts(t testing.TB, request any) (n int) {
 	t.Helper()
-	body, err := json.Marshal(request)
-	if err != nil {
-		t.Fatal(err)
-	}
+	body := must(json.Marshal(request))
 	tokens := json.NewDecoder(bytes.NewReader(body))
 	for {
 		token, err := tokens.Token()
@@ -121,50 +119,39 @@ func TestAReportThatIsTooLargeIsDivided(t *testing.T) {
 		"for one entry, with 413":          {counting: counting{most: 1000, status: http.StatusRequestEntityTooLarge, bad: "a key"}, lost: times},
 		"whatever is in it, up to the end": {counting: counting{most: 5, status: http.StatusBadRequest}, lost: keys * times},
 	} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				var ids, tokens []string
-				for range keys {
-					id, apiKey := e.key(t)
-					ids, tokens = append(ids, id), append(tokens, apiKey)
-				}
-				proxy := c.counting
-				proxy.engine, proxy.t, proxy.seen, proxy.uses = e, t, map[string]bool{}, map[string]uint64{}
-				v := start(t, e, func(config *verifier.Config) { config.Engine, config.FirstFill = &proxy, true })
-				time.Sleep(poll)
-				synctest.Wait()
-				if c.bad != "" {
-					e.set(func() { proxy.bad = ids[keys/2] })
-				}
-				for range times {
-					for _, apiKey := range tokens {
-						v.accepts(apiKey)
+		inBubbleNamed(t, name, func(t *testing.T) {
+			e := newEngine()
+			ids, tokens := e.manyKeys(t, keys)
+			proxy := c.counting
+			proxy.engine, proxy.t, proxy.seen, proxy.uses = e, t, map[string]bool{}, map[string]uint64{}
+			v := start(t, e, func(config *verifier.Config) { config.Engine, config.FirstFill = &proxy, true })
+			time.Sleep(poll)
+			synctest.Wait()
+			if c.bad != "" {
+				e.set(func() { proxy.bad = ids[keys/2] })
+			}
+			for range times {
+				v.acceptsAll(tokens)
+			}
+			if c.later {
+				time.Sleep(11 * time.Second)
+				e.set(func() { proxy.most = 200 })
+			}
+			time.Sleep(3 * time.Minute)
+			v.hasReportedAllBut(c.lost)
+			e.set(func() {
+				total := uint64(0)
+				for id, n := range proxy.uses {
+					if total += n; n != times {
+						t.Errorf("%d uses of %s were counted, want %d", n, id, times)
 					}
 				}
-				if c.later {
-					time.Sleep(11 * time.Second)
-					e.set(func() { proxy.most = 200 })
+				if total != keys*times-c.lost {
+					t.Errorf("%d uses were counted of %d", total, keys*times)
 				}
-				time.Sleep(3 * time.Minute)
-				h := v.Health()
-				if h.UnreportedUses != 0 || h.LostUses != c.lost {
-					t.Errorf("%d unreported and %d lost, want none and %d", h.UnreportedUses, h.LostUses, c.lost)
+				if limited := c.most != 1000 || c.bad != "" || c.later; limited != (proxy.refused > 0) || proxy.refused > 100 {
+					t.Errorf("%d of %d requests were refused", proxy.refused, proxy.requests)
 				}
-				e.set(func() {
-					total := uint64(0)
-					for id, n := range proxy.uses {
-						if total += n; n != times {
-							t.Errorf("%d uses of %s were counted, want %d", n, id, times)
-						}
-					}
-					if total != keys*times-c.lost {
-						t.Errorf("%d uses were counted of %d", total, keys*times)
-					}
-					if limited := c.most != 1000 || c.bad != "" || c.later; limited != (proxy.refused > 0) || proxy.refused > 100 {
-						t.Errorf("%d of %d requests were refused", proxy.refused, proxy.requests)
-					}
-				})
 			})
 		})
 	}
@@ -175,18 +162,12 @@ func TestAReportThatIsTooLargeIsDivided(t *testing.T) {
 func TestAReportIsMadeAsSmallAsTheLastOneHadToBe(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
-		var tokens []string
-		for range 1000 {
-			_, apiKey := e.key(t)
-			tokens = append(tokens, apiKey)
-		}
+		_, tokens := e.manyKeys(t, 1000)
 		proxy := &counting{engine: e, t: t, most: 300, status: http.StatusRequestEntityTooLarge, seen: map[string]bool{}, uses: map[string]uint64{}}
 		v := start(t, e, func(config *verifier.Config) { config.Engine, config.FirstFill = proxy, true })
 		time.Sleep(poll)
 		for range 5 {
-			for _, apiKey := range tokens {
-				v.accepts(apiKey)
-			}
+			v.acceptsAll(tokens)
 			time.Sleep(10 * time.Second)
 		}
 		time.Sleep(10 * time.Second)
@@ -202,51 +183,40 @@ func TestAReportIsMadeAsSmallAsTheLastOneHadToBe(t *testing.T) {
 // fetches all keys in use together.
 func TestALookupThatIsTooLargeIsDivided(t *testing.T) {
 	for name, status := range map[string]int{"with 413": http.StatusRequestEntityTooLarge, "with 400": http.StatusBadRequest} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				var tokens []string
-				for range 400 {
-					_, apiKey := e.key(t)
-					tokens = append(tokens, apiKey)
+		inBubbleNamed(t, name, func(t *testing.T) {
+			e := newEngine()
+			_, tokens := e.manyKeys(t, 400)
+			proxy := &counting{engine: e, t: t, most: 60, status: status, seen: map[string]bool{}, uses: map[string]uint64{}}
+			v := polled(t, e, func(config *verifier.Config) { config.Engine = proxy })
+			time.Sleep(5 * poll)
+			for range 2 { // the second use comes from the cache, and shows that the key is in use
+				v.acceptsAll(tokens)
+			}
+			e.restart()
+			e.set(func() { proxy.asked = 0 })
+			time.Sleep(2 * poll)
+			synctest.Wait()
+			before := 0
+			e.set(func() {
+				if before = proxy.asked; proxy.refused == 0 || before > 40 {
+					t.Errorf("%d lookups, %d were refused", before, proxy.refused)
 				}
-				proxy := &counting{engine: e, t: t, most: 60, status: status, seen: map[string]bool{}, uses: map[string]uint64{}}
-				v := start(t, e, func(config *verifier.Config) { config.Engine = proxy })
-				synctest.Wait()
-				time.Sleep(5 * poll)
-				for range 2 { // the second use comes from the cache, and shows that the key is in use
-					for _, apiKey := range tokens {
-						v.accepts(apiKey)
-					}
+			})
+			v.acceptsAll(tokens)
+			e.set(func() {
+				if proxy.asked != before {
+					t.Errorf("%d keys had to be asked for again", proxy.asked-before)
 				}
-				e.restart()
-				e.set(func() { proxy.asked = 0 })
-				time.Sleep(2 * poll)
-				synctest.Wait()
-				before := 0
-				e.set(func() {
-					if before = proxy.asked; proxy.refused == 0 || before > 40 {
-						t.Errorf("%d lookups, %d were refused", before, proxy.refused)
-					}
-				})
-				for _, apiKey := range tokens {
-					v.accepts(apiKey)
+			})
+			// If a lookup of a single key is refused, the others are not tried one by
+			// one.
+			e.set(func() { proxy.most, proxy.asked = 0, 0 })
+			e.restart()
+			time.Sleep(2 * poll)
+			e.set(func() {
+				if proxy.asked > 60 {
+					t.Errorf("%d lookups, all of them in vain", proxy.asked)
 				}
-				e.set(func() {
-					if proxy.asked != before {
-						t.Errorf("%d keys had to be asked for again", proxy.asked-before)
-					}
-				})
-				// If a lookup of a single key is refused, the others are not tried one by
-				// one.
-				e.set(func() { proxy.most, proxy.asked = 0, 0 })
-				e.restart()
-				time.Sleep(2 * poll)
-				e.set(func() {
-					if proxy.asked > 60 {
-						t.Errorf("%d lookups, all of them in vain", proxy.asked)
-					}
-				})
 			})
 		})
 	}
@@ -255,10 +225,7 @@ func TestALookupThatIsTooLargeIsDivided(t *testing.T) {
 // TestRefusalsAreReportedByCode checks that refusals have entries of their own in reports.
 func TestRefusalsAreReportedByCode(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, first := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		e, v, id, first := withKey(t)
 		second := e.rotate(t, id, time.Minute)
 		time.Sleep(2 * time.Minute)
 		v.accepts(second)
@@ -267,30 +234,18 @@ func TestRefusalsAreReportedByCode(t *testing.T) {
 		}
 		v.refuses(record.CodeInsufficientScope, second, verifier.Check{Scopes: []string{"admin"}})
 		v.stop()
-		sums := map[verifier.Use]verifier.Use{} // a report may be due between two requests
-		for _, r := range e.reports {
-			for _, u := range r.Entries {
-				of := verifier.Use{KeyID: u.KeyID, Version: u.Version, Source: u.Source, Code: u.Code}
-				sum, known := sums[of]
-				if !known {
-					sum = of
-				}
-				sum.Count, sum.Refused = sum.Count+u.Count, sum.Refused+u.Refused
-				sums[of] = sum
-			}
+		got := map[verifier.Use][2]uint64{} // accepted and refused; a report may be due between two requests
+		for _, u := range e.entries() {
+			of := verifier.Use{KeyID: u.KeyID, Version: u.Version, Source: u.Source, Code: u.Code}
+			got[of] = [2]uint64{got[of][0] + u.Count, got[of][1] + u.Refused}
 		}
-		got := map[verifier.Use]bool{}
-		for _, sum := range sums {
-			got[sum] = true
+		want := map[verifier.Use][2]uint64{
+			{KeyID: id, Version: 2, Source: "eu"}:                                     {1, 0},
+			{KeyID: id, Version: 1, Source: "eu", Code: record.CodeRetired}:           {0, 3},
+			{KeyID: id, Version: 2, Source: "eu", Code: record.CodeInsufficientScope}: {0, 1},
 		}
-		for _, want := range []verifier.Use{
-			{KeyID: id, Version: 2, Source: "eu", Count: 1},
-			{KeyID: id, Version: 1, Source: "eu", Refused: 3, Code: record.CodeRetired},
-			{KeyID: id, Version: 2, Source: "eu", Refused: 1, Code: record.CodeInsufficientScope},
-		} {
-			if !got[want] || len(got) != 3 {
-				t.Errorf("no %+v among %+v", want, got)
-			}
+		if !maps.Equal(got, want) {
+			t.Errorf("reported %+v, want %+v", got, want)
 		}
 	})
 }

@@ -8,9 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
@@ -197,13 +199,8 @@ func (e *engine) Lookup(ctx context.Context, r verifier.LookupRequest) (verifier
 		}
 	}
 	if r.Limit > 0 {
-		ids := slices.Sorted(func(yield func(string) bool) {
-			for id, k := range e.keys {
-				if id > r.After && !k.Imported && !yield(id) {
-					return
-				}
-			}
-		})
+		ids := slices.DeleteFunc(slices.Collect(maps.Keys(e.keys)), func(id string) bool { return id <= r.After || e.keys[id].Imported })
+		slices.Sort(ids)
 		limit := r.Limit
 		if e.page > 0 {
 			limit = min(limit, e.page)
@@ -303,10 +300,7 @@ func (e *engine) changeRole(f func(r *record.Record)) {
 // key makes a key with one active version.
 func (e *engine) key(t testing.TB) (id, apiKey string) {
 	t.Helper()
-	id, err := token.NewID(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	id = must(token.NewID(rand.Reader))
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if len(e.marks) > 0 {
@@ -320,6 +314,14 @@ func (e *engine) key(t testing.TB) (id, apiKey string) {
 	e.seq++
 	e.log = append(e.log, change{seq: e.seq, id: id})
 	return id, apiKey
+}
+
+func (e *engine) manyKeys(t *testing.T, n int) (ids, apiKeys []string) {
+	ids, apiKeys = make([]string, n), make([]string, n)
+	for i := range n {
+		ids[i], apiKeys[i] = e.key(t)
+	}
+	return ids, apiKeys
 }
 
 // imported makes a key of a token that another system made.
@@ -337,11 +339,7 @@ func (e *engine) imported(t testing.TB, apiKey string) (id string) {
 
 func newToken(t testing.TB, id string) string {
 	t.Helper()
-	apiKey, err := token.New(rand.Reader, token.Format{}, id)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return apiKey
+	return must(token.New(rand.Reader, token.Format{}, id))
 }
 
 // rotate adds an active version. The former one is accepted for the overlap.
@@ -381,6 +379,13 @@ func (e *engine) asked() int {
 	return len(e.lookups)
 }
 
+func (e *engine) wantLookups(t *testing.T, want int) {
+	t.Helper()
+	if got := e.asked(); got != want {
+		t.Errorf("%d lookups, want %d", got, want)
+	}
+}
+
 // edge is a running verifier.
 type edge struct {
 	*verifier.Verifier
@@ -389,17 +394,14 @@ type edge struct {
 	stop   func()
 }
 
-// start runs a verifier until the test is over, and waits for its first poll.
+// start runs a verifier until the test is over.
 func start(t testing.TB, e *engine, change ...func(*verifier.Config)) *edge {
 	t.Helper()
 	c := verifier.Config{Engine: e, Name: "edge-1", Source: "eu", Logger: slog.New(slog.DiscardHandler)}
 	for _, f := range change {
 		f(&c)
 	}
-	v, err := verifier.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	v := must(verifier.New(c))
 	v.SetMachine("", func() time.Duration { return 0 }, time.Now) // the uptime would not fit the clock of a bubble
 	ctx, cancel := context.WithCancel(t.Context())
 	ran := make(chan error, 1)
@@ -413,6 +415,30 @@ func start(t testing.TB, e *engine, change ...func(*verifier.Config)) *edge {
 	})
 	t.Cleanup(once)
 	return &edge{Verifier: v, t: t, engine: e, stop: once}
+}
+
+// polled starts a verifier in a bubble, and waits for its first poll.
+func polled(t *testing.T, e *engine, change ...func(*verifier.Config)) *edge {
+	t.Helper()
+	v := start(t, e, change...)
+	synctest.Wait()
+	return v
+}
+
+// withKey returns an engine with one key, and a verifier that has polled it.
+func withKey(t *testing.T, change ...func(*verifier.Config)) (e *engine, v *edge, id, apiKey string) {
+	t.Helper()
+	e = newEngine()
+	id, apiKey = e.key(t)
+	return e, polled(t, e, change...), id, apiKey
+}
+
+// withCachedKey is withKey after the verifier has accepted the key once.
+func withCachedKey(t *testing.T, change ...func(*verifier.Config)) (e *engine, v *edge, id, apiKey string) {
+	t.Helper()
+	e, v, id, apiKey = withKey(t, change...)
+	v.accepts(apiKey)
+	return e, v, id, apiKey
 }
 
 func (v *edge) verify(apiKey string, check ...verifier.Check) verifier.Result {
@@ -441,6 +467,13 @@ func (v *edge) accepts(apiKey string, check ...verifier.Check) verifier.Result {
 		v.t.Fatal("accepted without the key")
 	}
 	return r
+}
+
+func (v *edge) acceptsAll(apiKeys []string) {
+	v.t.Helper()
+	for _, apiKey := range apiKeys {
+		v.accepts(apiKey)
+	}
 }
 
 func (v *edge) refuses(code record.Code, apiKey string, check ...verifier.Check) {

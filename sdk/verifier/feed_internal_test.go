@@ -10,10 +10,7 @@ import (
 // TestAResetLeavesTheMarksOfBefore checks that a reader which still has the state from
 // before a reset does not accept a key by limits that have changed.
 func TestAResetLeavesTheMarksOfBefore(t *testing.T) {
-	v, err := New(Config{Engine: OnVault(nil), Name: "edge-1"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	v := newVerifier(t, Config{Engine: OnVault(nil), Name: "edge-1"})
 	now := time.Now()
 	v.apply(v.feed.Load(), &SyncAnswer{Epoch: "e", Seq: 1, Now: now, Reset: true}, 0, 0)
 	e := &entry{age: newAge(1, 0), seq: 1, role: v.role("trading")}

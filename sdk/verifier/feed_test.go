@@ -3,6 +3,7 @@
 package verifier_test
 
 import (
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -30,42 +31,32 @@ var badSyncs = map[string]func(*verifier.SyncAnswer){
 
 func TestABadAnswerIsNoGoodSync(t *testing.T) {
 	for name, spoil := range badSyncs {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				id, apiKey := e.key(t)
-				v := start(t, e, func(c *verifier.Config) { c.MaxStale = 5 * time.Second })
-				synctest.Wait()
-				v.accepts(apiKey)
-				good := v.Stats().Syncs
-				e.set(func() { e.spoilSync = spoil })
-				time.Sleep(3 * time.Second)
-				if got := v.Stats(); got.Syncs != good || got.SyncFailures < 2 {
-					t.Errorf("%d good syncs and %d bad ones, had %d", got.Syncs, got.SyncFailures, good)
+		inBubbleNamed(t, name, func(t *testing.T) {
+			e, v, id, apiKey := withCachedKey(t, func(c *verifier.Config) { c.MaxStale = 5 * time.Second })
+			good := v.Stats().Syncs
+			e.set(func() { e.spoilSync = spoil })
+			time.Sleep(3 * time.Second)
+			if got := v.Stats(); got.Syncs != good || got.SyncFailures < 2 {
+				t.Errorf("%d good syncs and %d bad ones, had %d", got.Syncs, got.SyncFailures, good)
+			}
+			if v.Health().LastError == nil {
+				t.Error("the feed is well")
+			}
+			v.accepts(apiKey) // cached keys are still accepted
+			// No key is accepted for longer than without any answer.
+			e.set(func() { e.refuse = func(verifier.LookupRequest) bool { return true } })
+			time.Sleep(3 * time.Second)
+			v.unavailable(apiKey)
+			// Once answers are good again, the next request asks for a reset, so that
+			// no change is missed.
+			e.set(func() { e.spoilSync, e.refuse = nil, nil })
+			e.revoke(id)
+			time.Sleep(poll)
+			v.refuses(record.CodeRevoked, apiKey)
+			e.set(func() {
+				if !slices.ContainsFunc(e.syncs[2:], func(r verifier.SyncRequest) bool { return r.Epoch == "" }) {
+					t.Error("no request asked for a reset")
 				}
-				if v.Health().LastError == nil {
-					t.Error("the feed is well")
-				}
-				v.accepts(apiKey) // cached keys are still accepted
-				// No key is accepted for longer than without any answer.
-				e.set(func() { e.refuse = func(verifier.LookupRequest) bool { return true } })
-				time.Sleep(3 * time.Second)
-				v.unavailable(apiKey)
-				// Once answers are good again, the next request asks for a reset, so that
-				// no change is missed.
-				e.set(func() { e.spoilSync, e.refuse = nil, nil })
-				e.revoke(id)
-				time.Sleep(poll)
-				v.refuses(record.CodeRevoked, apiKey)
-				e.set(func() {
-					asked := false
-					for _, r := range e.syncs[2:] {
-						asked = asked || r.Epoch == ""
-					}
-					if !asked {
-						t.Error("no request asked for a reset")
-					}
-				})
 			})
 		})
 	}
@@ -73,11 +64,7 @@ func TestABadAnswerIsNoGoodSync(t *testing.T) {
 
 func TestAFeedThatHangsIsLostAndLeavesNoGoroutines(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t)
 		e.set(func() { e.hang = true })
 		time.Sleep(5 * time.Minute)
 		v.accepts(apiKey)
@@ -95,19 +82,12 @@ func TestAFeedThatHangsIsLostAndLeavesNoGoroutines(t *testing.T) {
 // verifier check all its records again.
 func TestAnEnormousAnswerIsAReset(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		_, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, _, apiKey := withCachedKey(t)
 		resets := v.Stats().Resets
 		e.set(func() {
 			e.seq++
 			e.spoilSync = func(a *verifier.SyncAnswer) {
-				a.Changed = make([]string, 300_000)
-				for i := range a.Changed {
-					a.Changed[i] = "0123456789ab"
-				}
+				a.Changed = slices.Repeat([]string{"0123456789ab"}, 300_000)
 			}
 		})
 		time.Sleep(poll)
@@ -124,11 +104,7 @@ func TestAnEnormousAnswerIsAReset(t *testing.T) {
 
 func TestRepeatedAnswersChangeNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t)
 		e.rotate(t, id, time.Hour)
 		var first *verifier.SyncAnswer
 		e.set(func() {
@@ -154,11 +130,7 @@ func TestRepeatedAnswersChangeNothing(t *testing.T) {
 // does not make the verifier's clock stand still.
 func TestAnAnswerThatRepeatsHoldsNoClockBack(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t)
 		const overlap = 5 * time.Second
 		ends := time.Now().Add(overlap)
 		e.rotate(t, id, overlap)
@@ -192,43 +164,40 @@ func TestAnAnswerThatRepeatsHoldsNoClockBack(t *testing.T) {
 
 func TestTheClocksMayJump(t *testing.T) {
 	for _, jump := range []time.Duration{-time.Hour, time.Hour, -400 * time.Millisecond} {
-		t.Run(jump.String(), func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				id, first := e.key(t)
-				var here atomic.Int64 // how far the verifier's wall clock is ahead
-				v := start(t, e, func(c *verifier.Config) {
-					c.WallClock = func() time.Time { return time.Now().Add(time.Duration(here.Load())) }
-				})
-				synctest.Wait()
-				v.accepts(first)
-				e.rotate(t, id, 30*time.Minute)
-				time.Sleep(poll)
-				v.accepts(first)
-				e.set(func() { e.ahead = jump })
-				time.Sleep(2 * poll) // one poll that notices it, and one that resets
-				if jump > 30*time.Minute {
-					v.refuses(record.CodeRetired, first)
-				} else {
-					v.accepts(first)
-				}
-				second := e.rotate(t, id, 10*time.Second)
-				v.accepts(second)
-				other, third := e.key(t)
-				e.rotate(t, other, 10*time.Second)
-				time.Sleep(9 * time.Second)
-				v.accepts(third)
-				here.Store(int64(-jump))
-				time.Sleep(time.Second + 2*time.Millisecond)
-				v.refuses(record.CodeRetired, third)
-				v.accepts(second)
-				if h := v.Health(); h.LastError != nil || h.FeedAge > poll {
-					t.Errorf("health %+v", h)
-				}
-				if jump > -time.Second && v.Stats().SyncFailures > 0 {
-					t.Error("a small step was no good answer")
-				}
+		inBubbleNamed(t, jump.String(), func(t *testing.T) {
+			e := newEngine()
+			id, first := e.key(t)
+			var here atomic.Int64 // how far the verifier's wall clock is ahead
+			v := polled(t, e, func(c *verifier.Config) {
+				c.WallClock = func() time.Time { return time.Now().Add(time.Duration(here.Load())) }
 			})
+			v.accepts(first)
+			e.rotate(t, id, 30*time.Minute)
+			time.Sleep(poll)
+			v.accepts(first)
+			e.set(func() { e.ahead = jump })
+			time.Sleep(2 * poll) // one poll that notices it, and one that resets
+			if jump > 30*time.Minute {
+				v.refuses(record.CodeRetired, first)
+			} else {
+				v.accepts(first)
+			}
+			second := e.rotate(t, id, 10*time.Second)
+			v.accepts(second)
+			other, third := e.key(t)
+			e.rotate(t, other, 10*time.Second)
+			time.Sleep(9 * time.Second)
+			v.accepts(third)
+			here.Store(int64(-jump))
+			time.Sleep(time.Second + 2*time.Millisecond)
+			v.refuses(record.CodeRetired, third)
+			v.accepts(second)
+			if h := v.Health(); h.LastError != nil || h.FeedAge > poll {
+				t.Errorf("health %+v", h)
+			}
+			if jump > -time.Second && v.Stats().SyncFailures > 0 {
+				t.Error("a small step was no good answer")
+			}
 		})
 	}
 }
@@ -250,27 +219,21 @@ var badLookups = map[string]func(*verifier.LookupAnswer){
 
 func TestABadAnswerToALookupIsUnavailable(t *testing.T) {
 	for name, spoil := range badLookups {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				_, apiKey := e.key(t)
-				e.set(func() { e.spoilLook = spoil })
-				v := start(t, e)
-				synctest.Wait()
-				v.unavailable(apiKey)
-				e.set(func() { e.spoilLook = nil })
-				v.accepts(apiKey)
-			})
+		inBubbleNamed(t, name, func(t *testing.T) {
+			e := newEngine()
+			_, apiKey := e.key(t)
+			e.set(func() { e.spoilLook = spoil })
+			v := polled(t, e)
+			v.unavailable(apiKey)
+			e.set(func() { e.spoilLook = nil })
+			v.accepts(apiKey)
 		})
 	}
 }
 
 func TestLookupsOfAnEpochThatTheFeedDoesNotKnowAreUsedOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		_, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		e, v, _, apiKey := withKey(t)
 		e.restart()
 		v.accepts(apiKey)
 		asked := e.asked()
@@ -281,12 +244,8 @@ func TestLookupsOfAnEpochThatTheFeedDoesNotKnowAreUsedOnce(t *testing.T) {
 			t.Errorf("the feed is at %s", got)
 		}
 		v.accepts(apiKey)
-		if e.asked() != asked+1 {
-			t.Errorf("%d lookups, want one more", e.asked()-asked)
-		}
+		e.wantLookups(t, asked+1)
 		v.accepts(apiKey)
-		if e.asked() != asked+1 {
-			t.Error("asked again")
-		}
+		e.wantLookups(t, asked+1)
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
@@ -38,23 +37,20 @@ func TestStrangersAreAskedAboutTogether(t *testing.T) {
 		"keys of the usual form":       func(t *testing.T, i int) string { return newToken(t, benchID(i)) },
 		"what only an import could be": func(_ *testing.T, i int) string { return strings.Repeat("x", 20+i%200) + benchID(i) },
 	} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				e.set(func() { e.tellsImports, e.delay = true, 3*time.Millisecond })
-				v := start(t, e, rates(5000, 5000))
-				synctest.Wait()
-				_, apiKey := e.key(t)
-				v.accepts(apiKey)
-				before := e.asked()
-				const milliseconds = 2000
-				v.flood(milliseconds, func(i int) string { return stranger(t, i) }, func() {})
-				// There is one lookup for each pause. The first and last strangers come
-				// alone, and have a few more.
-				if lookups := e.asked() - before; lookups > milliseconds/20+20 {
-					t.Errorf("%d lookups in %d ms", lookups, milliseconds)
-				}
-			})
+		inBubbleNamed(t, name, func(t *testing.T) {
+			e := newEngine()
+			e.set(func() { e.tellsImports, e.delay = true, 3*time.Millisecond })
+			v := polled(t, e, rates(5000, 5000))
+			_, apiKey := e.key(t)
+			v.accepts(apiKey)
+			before := e.asked()
+			const milliseconds = 2000
+			v.flood(milliseconds, func(i int) string { return stranger(t, i) }, func() {})
+			// There is one lookup for each pause. The first and last strangers come
+			// alone, and have a few more.
+			if lookups := e.asked() - before; lookups > milliseconds/20+20 {
+				t.Errorf("%d lookups in %d ms", lookups, milliseconds)
+			}
 		})
 	}
 }
@@ -65,8 +61,7 @@ func TestTheFirstImportIsAcceptedAtOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
 		e.set(func() { e.tellsImports = true })
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		v.refuses(record.CodeMalformed, "legacy-key-0123456789-a")
 		v.refuses(record.CodeMalformed, "legacy-key-0123456789-b")
 		e.imported(t, "legacy-key-0123456789-c")
@@ -82,8 +77,7 @@ func TestAFloodHoldsUpNoKey(t *testing.T) {
 		e := newEngine()
 		id, old := e.key(t)
 		e.set(func() { e.hasMemory, e.cold = true, map[string]bool{id: true} })
-		v := start(t, e, rates(10, 10))
-		synctest.Wait()
+		v := polled(t, e, rates(10, 10))
 		_, first := e.key(t)
 		v.accepts(first) // from now on, the verifier knows that Vault answers from memory
 		v.flood(3000, func(i int) string { return newToken(t, benchID(i)) }, func() {
@@ -120,8 +114,7 @@ func TestAPolicyMayForbidToAskMemory(t *testing.T) {
 				return nil
 			}
 		})
-		v := start(t, e, rates(10, 10))
-		synctest.Wait()
+		v := polled(t, e, rates(10, 10))
 		v.accepts(first)
 		v.flood(500, func(i int) string { return newToken(t, benchID(i)) }, func() {
 			time.Sleep(15 * time.Millisecond) // it shares a lookup with the first keys beyond the limit

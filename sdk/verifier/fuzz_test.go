@@ -102,8 +102,7 @@ func FuzzSync(f *testing.F) {
 			e := &spoilt{engine: newEngine()}
 			_, good := e.key(t)
 			id, revoked := e.key(t)
-			v := start(t, e.engine, func(c *verifier.Config) { c.Engine = e })
-			synctest.Wait()
+			v := polled(t, e.engine, func(c *verifier.Config) { c.Engine = e })
 			v.accepts(good)
 			v.accepts(revoked)
 			e.set(func() { e.answer = answer })

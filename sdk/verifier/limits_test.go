@@ -4,7 +4,6 @@ package verifier_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
@@ -19,11 +18,7 @@ func rates(unknown, known float64) func(*verifier.Config) {
 
 func TestGuessesAtAKnownIDAreLimitedAndHoldNoHolderUp(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e, rates(1000, 10))
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t, rates(1000, 10))
 		for range 20 {
 			v.refuses(record.CodeNotFound, newToken(t, id))
 		}
@@ -31,9 +26,7 @@ func TestGuessesAtAKnownIDAreLimitedAndHoldNoHolderUp(t *testing.T) {
 		for range 100 {
 			v.unavailable(newToken(t, id))
 		}
-		if e.asked() != asked {
-			t.Errorf("%d lookups beyond the limit", e.asked()-asked)
-		}
+		e.wantLookups(t, asked) // none beyond the limit
 		// The limit does not apply to the real key: its record is still fetched.
 		v.refuses(record.CodeInsufficientScope, apiKey, verifier.Check{Scopes: []string{"admin"}})
 		e.change(id, func(r *record.Record) { r.Scopes = []string{"admin"} })
@@ -51,8 +44,7 @@ func TestGuessesAtAKnownIDAreLimitedAndHoldNoHolderUp(t *testing.T) {
 func TestWhoHoldsAVersionMadeAMomentAgoIsNoGuesser(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
-		v := start(t, e, rates(1000, 10))
-		synctest.Wait()
+		v := polled(t, e, rates(1000, 10))
 		admin := verifier.Check{Scopes: []string{"admin"}}
 		var id, apiKey string
 		for range 15 {
@@ -79,8 +71,7 @@ func TestRefusalsOfHoldersAreLimited(t *testing.T) {
 		_, apiKey := e.key(t)
 		revoked, ended := e.key(t)
 		e.revoke(revoked)
-		v := start(t, e, rates(10, 10))
-		synctest.Wait()
+		v := polled(t, e, rates(10, 10))
 		v.accepts(apiKey)
 		admin := verifier.Check{Scopes: []string{"admin"}}
 		for range 20 {
@@ -98,8 +89,7 @@ func TestRefusalsOfHoldersAreLimited(t *testing.T) {
 func TestWhatIsAcceptedIsNotLimited(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
-		v := start(t, e, rates(1, 1))
-		synctest.Wait()
+		v := polled(t, e, rates(1, 1))
 		var keys []string
 		for range 50 {
 			_, apiKey := e.key(t)
@@ -109,17 +99,14 @@ func TestWhatIsAcceptedIsNotLimited(t *testing.T) {
 		time.Sleep(time.Minute) // after this, the keys no longer count as in use
 		e.restart()
 		time.Sleep(poll)
-		for _, apiKey := range keys {
-			v.accepts(apiKey) // each needs a lookup
-		}
+		v.acceptsAll(keys) // each needs a lookup
 	})
 }
 
 func TestAStrangerPaysOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
-		v := start(t, e, rates(10, 10))
-		synctest.Wait()
+		v := polled(t, e, rates(10, 10))
 		told := map[string]bool{}
 		e.set(func() {
 			e.spoilLook = func(a *verifier.LookupAnswer) {
@@ -143,16 +130,13 @@ func TestAMountWithoutImportsIsAskedOnce(t *testing.T) {
 		e := newEngine()
 		e.set(func() { e.tellsImports = true })
 		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		v.accepts(apiKey)
 		asked := e.asked()
 		v.refuses(record.CodeNotFound, newToken(t, benchID(1)))
 		v.refuses(record.CodeNotFound, newToken(t, benchID(1)))
 		v.refuses(record.CodeNotFound, newToken(t, id))
-		if got := e.asked() - asked; got != 3 {
-			t.Errorf("%d lookups for three keys that are nobody's, want 3", got)
-		}
+		e.wantLookups(t, asked+3) // one for each
 		foreign := newToken(t, benchID(2))
 		e.imported(t, foreign)
 		v.accepts(foreign)
@@ -164,8 +148,7 @@ func TestAMountWithoutImportsIsAskedOnce(t *testing.T) {
 func TestAKeyThatTheFeedHasNamedIsNoStranger(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
-		v := start(t, e, rates(10, 10))
-		synctest.Wait()
+		v := polled(t, e, rates(10, 10))
 		_, apiKey := e.key(t)
 		time.Sleep(poll)
 		for i := range 20 {

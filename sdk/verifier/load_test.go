@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	mathrand "math/rand/v2"
-	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -21,11 +20,7 @@ import (
 // with requests that wait for it, and that cached keys are still accepted.
 func TestFewWaitForAnEngineThatHangs(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t)
 		e.set(func() { e.hang = true })
 		wrong := newToken(t, id)
 		var asking sync.WaitGroup
@@ -48,13 +43,8 @@ func TestFewWaitForAnEngineThatHangs(t *testing.T) {
 func TestQuestionsOfOneMomentAreOne(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
-		var keys []string
-		for range 300 {
-			_, apiKey := e.key(t)
-			keys = append(keys, apiKey)
-		}
-		v := start(t, e)
-		synctest.Wait()
+		_, keys := e.manyKeys(t, 300)
+		v := polled(t, e)
 		e.set(func() { e.delay = 50 * time.Millisecond })
 		var all sync.WaitGroup
 		for i := range 3000 {
@@ -69,11 +59,7 @@ func TestQuestionsOfOneMomentAreOne(t *testing.T) {
 
 func TestAFloodOfUnknownKeysStarvesNoKnownOne(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t)
 		e.set(func() { e.delay = 20 * time.Millisecond })
 		flood := make([]string, 6000)
 		for i := range flood {
@@ -123,16 +109,9 @@ func TestAMillionStrangersTakeNoMemory(t *testing.T) {
 		e := newEngine()
 		e.set(func() { e.forgetful = true })
 		_, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		v.accepts(apiKey)
-		heap := func() int64 {
-			var m runtime.MemStats
-			runtime.GC()
-			runtime.ReadMemStats(&m)
-			return int64(m.HeapAlloc)
-		}
-		before, began := heap(), time.Now()
+		before, began := int64(heap()), time.Now()
 		random := mathrand.NewChaCha8([32]byte{})
 		const perSecond = 5_000
 		for i := range strangers {
@@ -145,7 +124,7 @@ func TestAMillionStrangersTakeNoMemory(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 		}
-		if grown := heap() - before; grown > 16<<20 {
+		if grown := int64(heap()) - before; grown > 16<<20 {
 			t.Errorf("%d strangers left %d MiB behind", strangers, grown>>20)
 		}
 		const rate, burst = 500, 1000 // UnknownRate, and how many may come at once
@@ -159,10 +138,7 @@ func TestAMillionStrangersTakeNoMemory(t *testing.T) {
 
 func TestWaitingEndsWithTheRequest(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		_, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		e, v, _, apiKey := withKey(t)
 		e.set(func() { e.hang = true })
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
@@ -188,8 +164,7 @@ func TestALookupDoesNotWaitForTheOneBefore(t *testing.T) {
 		e := newEngine()
 		_, first := e.key(t)
 		_, second := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		const roundTrip = 300 * time.Millisecond
 		e.set(func() { e.delay = roundTrip })
 		var both sync.WaitGroup

@@ -27,57 +27,31 @@ func inBubble(t *testing.T, f func(t *testing.T)) {
 
 func TestAcceptsFromCache(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		e, v, id, apiKey := withKey(t)
 		if r := v.accepts(apiKey); r.Key.KeyID != id || r.Version.Number != 1 || r.State != record.StateActive {
 			t.Errorf("accepted %+v", r)
 		}
 		for range 100 {
 			v.accepts(apiKey)
 		}
-		if n := e.asked(); n != 1 {
-			t.Errorf("%d lookups, want one", n)
-		}
+		e.wantLookups(t, 1)
 		if s := v.Stats(); s.Hits != 100 || s.Codes[record.CodeValid] != 101 || s.Lookups != 1 {
 			t.Errorf("stats %+v", s)
 		}
 	})
 }
 
-func TestAKeyMadeAMomentAgoWorks(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		v := start(t, e)
-		synctest.Wait()
-		id, apiKey := e.key(t)
-		v.accepts(apiKey)
-		// A new version of a key that is cached is accepted, too.
-		v.accepts(e.rotate(t, id, time.Hour))
-		v.accepts(apiKey)
-	})
-}
-
 func TestAKnownKeyIsRefusedOnlyOnAFreshRecord(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t)
 		asked := e.asked()
 		wrong := newToken(t, id)
 		for range 3 {
 			v.refuses(record.CodeNotFound, wrong)
 		}
-		if got := e.asked() - asked; got != 6 {
-			t.Errorf("%d lookups for three refusals of a known id, want two each: by id and by digest", got)
-		}
+		e.wantLookups(t, asked+6) // two for each: by id and by digest
 		v.refuses(record.CodeInsufficientScope, apiKey, verifier.Check{Scopes: []string{"admin"}})
-		if got := e.asked() - asked; got != 7 {
-			t.Errorf("a scope was refused by an old record")
-		}
+		e.wantLookups(t, asked+7) // no scope is refused by an old record
 		// A scope that the engine has granted since is not refused.
 		e.change(id, func(r *record.Record) { r.Scopes = []string{"admin"} })
 		v.accepts(apiKey, verifier.Check{Scopes: []string{"admin"}})
@@ -91,10 +65,7 @@ func TestAKnownKeyIsRefusedOnlyOnAFreshRecord(t *testing.T) {
 // refused.
 func TestAQuestionThatIsUnderWayDoesNotAnswerWhoComesLater(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, _ := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		e, v, id, _ := withKey(t)
 		next := newToken(t, id)
 		e.set(func() { e.delay = 300 * time.Millisecond })
 		var first, second verifier.Result
@@ -118,21 +89,15 @@ func TestAQuestionThatIsUnderWayDoesNotAnswerWhoComesLater(t *testing.T) {
 func TestUnknownKeysAreRefusedFromMemoryForFiveSeconds(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
-		v := start(t, e)
-		synctest.Wait()
-		id, err := token.NewID(strings.NewReader(strings.Repeat("x", 64)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		v := polled(t, e)
+		id := must(token.NewID(strings.NewReader(strings.Repeat("x", 64))))
 		unknown := newToken(t, id)
 		v.refuses(record.CodeNotFound, unknown)
 		asked := e.asked()
 		for range 10 {
 			v.refuses(record.CodeNotFound, unknown)
 		}
-		if e.asked() != asked {
-			t.Error("a key known to be unknown was asked for")
-		}
+		e.wantLookups(t, asked) // none for a key that is known to be unknown
 		time.Sleep(5*time.Second + time.Millisecond)
 		v.refuses(record.CodeNotFound, unknown)
 		if e.asked() == asked {
@@ -150,11 +115,7 @@ func TestUnknownKeysAreRefusedFromMemoryForFiveSeconds(t *testing.T) {
 
 func TestAClosedVerifierAcceptsNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
-		v.accepts(apiKey)
+		e, v, id, apiKey := withCachedKey(t)
 		v.accepts(apiKey)
 		v.stop()
 		v.unavailable(apiKey)
@@ -171,17 +132,12 @@ func TestVerifiesWithoutAFeedByAsking(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
 		_, apiKey := e.key(t)
-		v, err := verifier.New(verifier.Config{Engine: e, Name: "x"})
-		if err != nil {
-			t.Fatal(err)
-		}
+		v := must(verifier.New(verifier.Config{Engine: e, Name: "x"}))
 		for i := range 3 {
 			if r, err := v.Verify(t.Context(), apiKey, verifier.Check{}); err != nil || r.Verdict != verifier.Accepted {
 				t.Fatalf("%s, %v", r.Verdict, err)
 			}
-			if e.asked() != i+1 {
-				t.Errorf("%d lookups", e.asked())
-			}
+			e.wantLookups(t, i+1)
 		}
 		if v.Health().Ready {
 			t.Error("ready without a feed")

@@ -32,15 +32,12 @@ func madeUp(t *testing.T, e *engine, i int) string {
 func TestMadeUpKeysAreRefusedWithoutAQuestion(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := marked()
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		before := e.asked()
 		for i := range 5000 {
 			v.refuses(record.CodeNotFound, madeUp(t, e, i))
 		}
-		if n := e.asked() - before; n > 0 {
-			t.Errorf("%d lookups for 5000 made-up keys", n)
-		}
+		e.wantLookups(t, before)
 		_, apiKey := e.key(t)
 		v.accepts(apiKey) // made a moment ago
 	})
@@ -51,8 +48,7 @@ func TestMadeUpKeysAreRefusedWithoutAQuestion(t *testing.T) {
 func TestMarksHoldForThreeSeconds(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := marked()
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		foreign := madeUp(t, e, 1)
 		e.set(func() { e.hang = true }) // so the verifier does not hear that the marks have ended
 		v.refuses(record.CodeNotFound, foreign)
@@ -99,8 +95,7 @@ func TestAMistypedKeyIsRefusedWithoutVaultUnlessThereAreImports(t *testing.T) {
 func TestNothingIsRefusedByMarksOnceThereAreImports(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := marked()
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		foreign := madeUp(t, e, 1)
 		v.refuses(record.CodeNotFound, foreign)
 		e.imported(t, madeUp(t, e, 2))
@@ -125,8 +120,7 @@ func TestMarksThatAKeyDoesNotHaveRefuseNobody(t *testing.T) {
 			id, apiKey := e.key(t)
 			_, second := e.key(t)
 			_, third := e.key(t)
-			v := start(t, e)
-			synctest.Wait()
+			v := polled(t, e)
 			v.accepts(apiKey)
 			e.set(func() { e.marks = token.Marks("rubbish") })
 			time.Sleep(1100 * time.Millisecond)

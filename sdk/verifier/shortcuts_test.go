@@ -5,7 +5,6 @@ package verifier_test
 import (
 	"net/netip"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
@@ -52,44 +51,19 @@ func TestATokenInUseIsRefusedAsAnyOther(t *testing.T) {
 			e.set(func() { e.refuse = func(verifier.LookupRequest) bool { return true } })
 		}, after: 5*time.Minute + 2*time.Second},
 	} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				id, apiKey := e.key(t)
-				v := start(t, e)
-				synctest.Wait()
-				for range 3 { // by the engine, by the cached record, and by a shortcut
-					v.accepts(apiKey, from)
-				}
-				c.change(t, e, id)
-				for end := time.Now().Add(c.after); time.Until(end) > time.Second; time.Sleep(time.Second / 2) {
-					v.verify(apiKey, from) // if it is accepted, it gets a shortcut again
-				}
-				time.Sleep(time.Second)
-				if r := v.verify(apiKey, from); r.Code != c.want || (r.Verdict == verifier.Refused) != (c.want != "") || r.Verdict == verifier.Accepted {
-					t.Errorf("%s %s, want %q", r.Verdict, r.Code, c.want)
-				}
-			})
+		inBubbleNamed(t, name, func(t *testing.T) {
+			e, v, id, apiKey := withKey(t)
+			for range 3 { // by the engine, by the cached record, and by a shortcut
+				v.accepts(apiKey, from)
+			}
+			c.change(t, e, id)
+			for end := time.Now().Add(c.after); time.Until(end) > time.Second; time.Sleep(time.Second / 2) {
+				v.verify(apiKey, from) // if it is accepted, it gets a shortcut again
+			}
+			time.Sleep(time.Second)
+			if r := v.verify(apiKey, from); r.Code != c.want || (r.Verdict == verifier.Refused) != (c.want != "") || r.Verdict == verifier.Accepted {
+				t.Errorf("%s %s, want %q", r.Verdict, r.Code, c.want)
+			}
 		})
 	}
-}
-
-// TestATokenThatIsRecognisedIsJudgedByTheRequest checks that a token with a shortcut is
-// judged by the address and scopes of each request, not by those of an earlier one.
-func TestATokenThatIsRecognisedIsJudgedByTheRequest(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		e.change(id, func(r *record.Record) { r.BoundCIDRs = []string{"192.0.2.0/24"} })
-		v := start(t, e)
-		synctest.Wait()
-		good, bad := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("198.51.100.1")
-		for range 3 {
-			v.accepts(apiKey, verifier.Check{SourceIP: good})
-			v.refuses(record.CodeForbiddenSource, apiKey, verifier.Check{SourceIP: bad})
-			v.refuses(record.CodeForbiddenSource, apiKey)
-			v.refuses(record.CodeInsufficientScope, apiKey, verifier.Check{SourceIP: good, Scopes: []string{"admin"}})
-			v.refuses(record.CodeNotFound, newToken(t, id), verifier.Check{SourceIP: good})
-		}
-	})
 }

@@ -16,8 +16,7 @@ import (
 func TestMalformedKeysAreRefusedWithoutAsking(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		for name, bad := range map[string]string{
 			"empty":         "",
 			"one character": "x",
@@ -34,15 +33,11 @@ func TestMalformedKeysAreRefusedWithoutAsking(t *testing.T) {
 				t.Errorf("%s: %s %s", name, r.Verdict, r.Code)
 			}
 		}
-		if n := e.asked(); n != 0 {
-			t.Errorf("%d lookups", n)
-		}
+		e.wantLookups(t, 0)
 		// A text that may be an imported key has to be looked up.
 		v.refuses(record.CodeMalformed, strings.Repeat("_", 60))
 		v.refuses(record.CodeMalformed, newToken(t, "0123456789ab")+"x")
-		if n := e.asked(); n != 2 {
-			t.Errorf("%d lookups", n)
-		}
+		e.wantLookups(t, 2)
 	})
 }
 
@@ -72,16 +67,13 @@ func TestImportedKeysAreFoundByDigest(t *testing.T) {
 		e := newEngine()
 		apiKey := "legacy-key-of-another-system"
 		id := e.imported(t, apiKey)
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		if r := v.accepts(apiKey); r.Key.KeyID != id {
 			t.Errorf("accepted as %s", r.Key.KeyID)
 		}
 		asked := e.asked()
 		v.accepts(apiKey)
-		if e.asked() != asked {
-			t.Error("asked for a cached imported key")
-		}
+		e.wantLookups(t, asked) // it is cached
 		// After a rotation, both versions are accepted.
 		second := e.rotate(t, id, time.Hour)
 		time.Sleep(poll)
@@ -106,10 +98,7 @@ func TestImportedKeysAreFoundByDigest(t *testing.T) {
 // looks like one of this mount. Its id belongs to no key here, or to another one.
 func TestATokenOfAnotherMountCanBeImported(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		taken, _ := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		e, v, taken, _ := withKey(t)
 		for _, id := range []string{"0123456789ab", taken} {
 			apiKey := newToken(t, id)
 			owner := e.imported(t, apiKey)
@@ -125,6 +114,8 @@ func TestATokenOfAnotherMountCanBeImported(t *testing.T) {
 	})
 }
 
+// TestAddressesAndScopes checks that a token is judged by the address and scopes of each
+// request, not by those of an earlier one, also once it has a shortcut.
 func TestAddressesAndScopes(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
@@ -132,12 +123,11 @@ func TestAddressesAndScopes(t *testing.T) {
 		e.change(id, func(r *record.Record) {
 			r.BoundCIDRs, r.RoleBoundCIDRs = []string{"192.0.2.0/24", "2001:db8::/32"}, []string{"192.0.2.0/25", "2001:db8::/32"}
 		})
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		from := func(ip string) verifier.Check {
 			return verifier.Check{SourceIP: netip.MustParseAddr(ip), Scopes: []string{"orders:read"}}
 		}
-		for range 2 {
+		for range 3 {
 			for _, good := range []string{"192.0.2.1", "::ffff:192.0.2.1", "2001:db8::1"} {
 				v.accepts(apiKey, from(good))
 			}
@@ -145,6 +135,8 @@ func TestAddressesAndScopes(t *testing.T) {
 				v.refuses(record.CodeForbiddenSource, apiKey, from(bad))
 			}
 			v.refuses(record.CodeForbiddenSource, apiKey)
+			v.refuses(record.CodeInsufficientScope, apiKey, verifier.Check{SourceIP: netip.MustParseAddr("192.0.2.1"), Scopes: []string{"admin"}})
+			v.refuses(record.CodeNotFound, newToken(t, id), from("192.0.2.1"))
 		}
 		e.change(id, func(r *record.Record) { r.RoleBoundCIDRs = []string{"nonsense"} })
 		time.Sleep(poll)

@@ -33,10 +33,7 @@ func TestTheFeedWaitsForNobodyWhoCounts(t *testing.T) {
 	t.Parallel()
 	id, _ := parseID("0123456789ab")
 	e := &answers{}
-	v, err := New(Config{Engine: e, Name: "edge-1"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	v := newVerifier(t, Config{Engine: e, Name: "edge-1"})
 	for i, a := range []SyncAnswer{{Epoch: "e", Reset: true}, {Epoch: "e", Seq: 1, Changed: []string{id.String()}}, {Epoch: "f", Reset: true}} {
 		e.syncs = append(e.syncs, a)
 		v.usage.mu.Lock()
@@ -65,10 +62,7 @@ func TestTheFeedWaitsForNobodyWhoCounts(t *testing.T) {
 func TestReportsAreMadeBesideWhatIsCounted(t *testing.T) {
 	t.Parallel()
 	const kinds = 50_000
-	v, err := New(Config{Engine: &answers{}, Name: "edge-1"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	v := newVerifier(t, Config{Engine: &answers{}, Name: "edge-1"})
 	u := v.usage
 	for try := range 20 {
 		for i := range kinds {
@@ -113,10 +107,7 @@ func TestReportsAreMadeBesideWhatIsCounted(t *testing.T) {
 func TestTheClockMayGoBackWhileReportsAreMade(t *testing.T) {
 	t.Parallel()
 	for _, by := range []time.Duration{-time.Hour, 0, time.Hour} {
-		v, err := New(Config{Engine: &answers{}, Name: "edge-1"})
-		if err != nil {
-			t.Fatal(err)
-		}
+		v := newVerifier(t, Config{Engine: &answers{}, Name: "edge-1"})
 		u, now := v.usage, time.Now()
 		v.apply(v.feed.Load(), &SyncAnswer{Epoch: "e", Now: now, Reset: true}, 0, 0)
 		u.add(useKey{key: "0123456789ab", version: 1}, v.now(), 1, 0, 0)
@@ -140,10 +131,7 @@ func TestTheClockMayGoBackWhileReportsAreMade(t *testing.T) {
 func TestReportsThatAreSentAreNotKept(t *testing.T) {
 	t.Parallel()
 	const reports = 3
-	v, err := New(Config{Engine: &answers{}, Name: "edge-1"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	v := newVerifier(t, Config{Engine: &answers{}, Name: "edge-1"})
 	u := v.usage
 	const each = (maxStrings - reportStrings) / 4 // without a source or a time
 	for i := range reports * each {
@@ -164,4 +152,13 @@ func TestReportsThatAreSentAreNotKept(t *testing.T) {
 	if u.unsent != nil || u.unreported != 0 {
 		t.Errorf("%d reports and %d uses are left", len(u.unsent), u.unreported)
 	}
+}
+
+func newVerifier(t *testing.T, c Config) *Verifier {
+	t.Helper()
+	v, err := New(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v
 }

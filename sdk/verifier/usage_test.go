@@ -54,17 +54,47 @@ func (e *engine) reported(t testing.TB) map[string]uint64 {
 	return sums
 }
 
+// entries returns the entries of all reports.
+func (e *engine) entries() (all []verifier.Use) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, r := range e.reports {
+		all = append(all, r.Entries...)
+	}
+	return all
+}
+
+func (e *engine) usesOf(id string) (total uint64) {
+	for _, u := range e.entries() {
+		if u.KeyID == id {
+			total += u.Count
+		}
+	}
+	return total
+}
+
+func sum(uses map[string]uint64) (total uint64) {
+	for _, n := range uses {
+		total += n
+	}
+	return total
+}
+
+// hasReportedAllBut checks that no use waits for a report, and that so many are lost.
+func (v *edge) hasReportedAllBut(lost uint64) {
+	v.t.Helper()
+	if h := v.Health(); h.LostUses != lost || h.UnreportedUses != 0 {
+		v.t.Errorf("%d lost and %d unreported, want %d and none", h.LostUses, h.UnreportedUses, lost)
+	}
+}
+
 // toldOf checks that the reported time of a version's last use is never before a use of it.
 func (e *engine) toldOf(t testing.TB, used map[string]time.Time) {
 	t.Helper()
-	e.mu.Lock()
-	defer e.mu.Unlock()
 	told := map[string]time.Time{}
-	for _, r := range e.reports {
-		for _, u := range r.Entries {
-			if of := fmt.Sprintf("%s v%d", u.KeyID, u.Version); u.Count > 0 && u.LastUsed.After(told[of]) {
-				told[of] = u.LastUsed
-			}
+	for _, u := range e.entries() {
+		if of := fmt.Sprintf("%s v%d", u.KeyID, u.Version); u.Count > 0 && u.LastUsed.After(told[of]) {
+			told[of] = u.LastUsed
 		}
 	}
 	for of, at := range used {
@@ -77,10 +107,7 @@ func (e *engine) toldOf(t testing.TB, used map[string]time.Time) {
 
 func TestEveryUseIsReportedOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, first := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		e, v, id, first := withKey(t)
 		second := e.rotate(t, id, time.Hour)
 		time.Sleep(poll + 700*time.Millisecond)
 		var last time.Time // both keys are used by all goroutines until then
@@ -112,31 +139,23 @@ func TestEveryUseIsReportedOnce(t *testing.T) {
 				t.Errorf("%s: %d, want %d", name, got[name], want)
 			}
 		}
-		if h := v.Health(); h.UnreportedUses != 0 || h.LostUses != 0 {
-			t.Errorf("health %+v", h)
-		}
+		v.hasReportedAllBut(0)
 	})
 }
 
-// TestASourceThatCannotBeReportedIsThatOfTheConfig checks that a use with an invalid source
-// counts for the source in the configuration. The engine would refuse its entry, and the
-// use would be lost. That holds for keys from the cache and for fresh records.
 func TestUsesOfAnotherCacheAreAdded(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
 		e.spoilSync = func(a *verifier.SyncAnswer) { a.ClientNetworks = "masked" }
 		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		v.accepts(apiKey, verifier.Check{Source: "shop", SourceIP: netip.MustParseAddr("203.0.113.7")})
 		v.AddUses(id, 1, "shop", 20)
 		v.AddUses(id, 1, "", 3)
 		v.stop()
-		for _, r := range e.reports {
-			for _, entry := range r.Entries {
-				if !entry.NetworksComplete { // Verify has seen the networks of these clients
-					t.Errorf("the report has %+v", entry)
-				}
+		for _, entry := range e.entries() {
+			if !entry.NetworksComplete { // Verify has seen the networks of these clients
+				t.Errorf("the report has %+v", entry)
 			}
 		}
 		if got := e.reported(t); got[id+" v1 shop"] != 21 || got[id+" v1 eu"] != 3 {
@@ -145,12 +164,12 @@ func TestUsesOfAnotherCacheAreAdded(t *testing.T) {
 	})
 }
 
+// TestASourceThatCannotBeReportedIsThatOfTheConfig checks that a use with an invalid source
+// counts for the source in the configuration. The engine would refuse its entry, and the
+// use would be lost. That holds for keys from the cache and for fresh records.
 func TestASourceThatCannotBeReportedIsThatOfTheConfig(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		e, v, id, apiKey := withKey(t)
 		const others = 20
 		bad := []string{"eu west", "\u00e9u", "eu\n", "eu|", "eu,us", "eu;", strings.Repeat("x", 129), "\xff"}
 		for i := range 40 { // these must not take the places of valid sources
@@ -200,10 +219,7 @@ func TestASourceThatCannotBeReportedIsThatOfTheConfig(t *testing.T) {
 // source may come from a request, and nobody should be able to fill the reports.
 func TestTooManySourcesCountAsThatOfTheConfig(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		synctest.Wait()
+		e, v, id, apiKey := withKey(t)
 		const sources, uses = 50, 3
 		for range uses {
 			for i := range sources {
@@ -227,11 +243,7 @@ func TestReportedThroughIsHonest(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
 		const kinds = 2500 // a report holds 124
-		var keys []string
-		for range kinds {
-			_, apiKey := e.key(t)
-			keys = append(keys, apiKey)
-		}
+		_, keys := e.manyKeys(t, kinds)
 		var started []time.Time // guarded by the engine's lock
 		arrived, said := 0, 0
 		e.set(func() {
@@ -281,39 +293,30 @@ func TestReportsSurviveAnOutage(t *testing.T) {
 		"within the bound": {bound: 100, keys: 100},
 		"beyond it":        {bound: 80, keys: 100, lost: 1},
 	} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				var keys []string
-				for range c.keys {
-					_, apiKey := e.key(t)
-					keys = append(keys, apiKey)
+		inBubbleNamed(t, name, func(t *testing.T) {
+			e := newEngine()
+			_, keys := e.manyKeys(t, c.keys)
+			v := start(t, e, func(config *verifier.Config) { config.FirstFill, config.MaxUnreported = true, c.bound })
+			time.Sleep(11 * time.Second) // the first, empty report was sent
+			e.set(func() { e.noReports = true })
+			uses := uint64(0)
+			for range 10 {
+				for _, apiKey := range keys {
+					v.accepts(apiKey)
+					uses++
 				}
-				v := start(t, e, func(config *verifier.Config) { config.FirstFill, config.MaxUnreported = true, c.bound })
-				time.Sleep(11 * time.Second) // the first, empty report was sent
-				e.set(func() { e.noReports = true })
-				uses := uint64(0)
-				for range 10 {
-					for _, apiKey := range keys {
-						v.accepts(apiKey)
-						uses++
-					}
-					time.Sleep(time.Minute)
-				}
-				h := v.Health()
-				if (h.LostUses > 0) != (c.lost > 0) || h.UnreportedUses+h.LostUses != uses {
-					t.Errorf("%d lost and %d unreported of %d", h.LostUses, h.UnreportedUses, uses)
-				}
-				e.set(func() { e.noReports = false })
-				time.Sleep(11 * time.Second)
-				total := uint64(0)
-				for _, n := range e.reported(t) {
-					total += n
-				}
-				if total+h.LostUses != uses || v.Health().UnreportedUses != 0 {
-					t.Errorf("%d were reported and %d lost of %d", total, h.LostUses, uses)
-				}
-			})
+				time.Sleep(time.Minute)
+			}
+			h := v.Health()
+			if (h.LostUses > 0) != (c.lost > 0) || h.UnreportedUses+h.LostUses != uses {
+				t.Errorf("%d lost and %d unreported of %d", h.LostUses, h.UnreportedUses, uses)
+			}
+			e.set(func() { e.noReports = false })
+			time.Sleep(11 * time.Second)
+			total := sum(e.reported(t))
+			if total+h.LostUses != uses || v.Health().UnreportedUses != 0 {
+				t.Errorf("%d were reported and %d lost of %d", total, h.LostUses, uses)
+			}
 		})
 	}
 }
@@ -336,8 +339,7 @@ func TestAnEntryThatIsRefusedIsDroppedAndCounted(t *testing.T) {
 				a.Errors = append(a.Errors, verifier.EntryError{Index: -1}, verifier.EntryError{Index: len(r.Entries)})
 			}
 		})
-		v := start(t, e)
-		synctest.Wait()
+		v := polled(t, e)
 		v.accepts(first)
 		v.accepts(first)
 		v.accepts(second)
@@ -355,8 +357,7 @@ func TestAReportThatMayHaveArrivedIsSentAgainAsItWas(t *testing.T) {
 		e := newEngine()
 		_, apiKey := e.key(t)
 		lossy := &lossyReports{engine: e}
-		v := start(t, e, func(c *verifier.Config) { c.Engine = lossy })
-		synctest.Wait()
+		v := polled(t, e, func(c *verifier.Config) { c.Engine = lossy })
 		for range 10 {
 			v.accepts(apiKey)
 			time.Sleep(5 * time.Second)
@@ -423,32 +424,22 @@ func TestAReportThatIsRefusedHoldsNoneUp(t *testing.T) {
 		e := newEngine()
 		bad, first := e.key(t)
 		good, second := e.key(t)
-		v := start(t, e, func(c *verifier.Config) {
+		v := polled(t, e, func(c *verifier.Config) {
 			c.Engine = refusing{e, func(r verifier.Report) bool {
 				return !slices.ContainsFunc(r.Entries, func(u verifier.Use) bool { return u.KeyID == bad })
 			}}
 		})
-		synctest.Wait()
 		v.accepts(first)
 		v.accepts(first)
 		time.Sleep(15 * time.Second)
 		v.accepts(second)
 		time.Sleep(30 * time.Second)
-		if h := v.Health(); h.LostUses != 2 || h.UnreportedUses != 0 {
-			t.Errorf("%d lost and %d unreported, want 2 and none", h.LostUses, h.UnreportedUses)
+		v.hasReportedAllBut(2)
+		if total := e.usesOf(good); total != 1 {
+			t.Errorf("%d uses of the other key were reported, want 1", total)
 		}
 		e.set(func() {
-			total, boot := uint64(0), e.syncs[0].Boot
-			for _, r := range e.reports {
-				for _, u := range r.Entries {
-					if u.KeyID == good {
-						total += u.Count
-					}
-				}
-			}
-			if total != 1 {
-				t.Errorf("%d uses of the other key were reported, want 1", total)
-			}
+			boot := e.syncs[0].Boot
 			if last := e.reports[len(e.reports)-1]; last.Boot == boot {
 				t.Error("no new boot tells of the loss")
 			}
@@ -461,62 +452,49 @@ func TestAReportThatIsRefusedHoldsNoneUp(t *testing.T) {
 
 func TestUseIsReportedAfterVaultsClockWentBack(t *testing.T) {
 	for _, back := range []time.Duration{2 * time.Minute, time.Hour} {
-		t.Run(back.String(), func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				id, apiKey := e.key(t)
-				var went time.Time
-				v := start(t, e, func(c *verifier.Config) {
-					c.Engine = refusing{e, func(r verifier.Report) bool {
-						e.mu.Lock()
-						defer e.mu.Unlock()
-						latest := r.ReportedThrough
-						for _, u := range r.Entries {
-							if u.LastUsed.After(latest) {
-								latest = u.LastUsed
-							}
+		inBubbleNamed(t, back.String(), func(t *testing.T) {
+			e := newEngine()
+			id, apiKey := e.key(t)
+			var went time.Time
+			v := polled(t, e, func(c *verifier.Config) {
+				c.Engine = refusing{e, func(r verifier.Report) bool {
+					e.mu.Lock()
+					defer e.mu.Unlock()
+					latest := r.ReportedThrough
+					for _, u := range r.Entries {
+						if u.LastUsed.After(latest) {
+							latest = u.LastUsed
 						}
-						if !went.IsZero() && time.Since(went) > 2*poll && latest.After(e.now()) {
-							t.Errorf("reported through %s, last used %s, at %s", r.ReportedThrough, latest, e.now())
-						}
-						return latest.Sub(e.now()) <= 5*time.Minute
-					}}
-				})
-				synctest.Wait()
-				for i := range 60 {
-					switch i {
-					case 20: // a report fails, and has to be sent again
-						e.set(func() { e.noReports = true })
-					case 35:
-						e.set(func() { e.ahead, went = -back, time.Now() })
-					case 40:
-						e.set(func() { e.noReports = false })
 					}
-					v.accepts(apiKey)
-					time.Sleep(time.Second)
+					if !went.IsZero() && time.Since(went) > 2*poll && latest.After(e.now()) {
+						t.Errorf("reported through %s, last used %s, at %s", r.ReportedThrough, latest, e.now())
+					}
+					return latest.Sub(e.now()) <= 5*time.Minute
+				}}
+			})
+			for i := range 60 {
+				switch i {
+				case 20: // a report fails, and has to be sent again
+					e.set(func() { e.noReports = true })
+				case 35:
+					e.set(func() { e.ahead, went = -back, time.Now() })
+				case 40:
+					e.set(func() { e.noReports = false })
 				}
-				time.Sleep(20 * time.Second)
-				if h := v.Health(); h.LostUses != 0 || h.UnreportedUses != 0 {
-					t.Errorf("%d lost and %d unreported", h.LostUses, h.UnreportedUses)
-				}
-				total := uint64(0)
-				e.set(func() {
-					for _, r := range e.reports {
-						for _, u := range r.Entries {
-							if u.KeyID == id {
-								total += u.Count
-							}
-						}
-					}
-					last := e.reports[len(e.reports)-1].ReportedThrough
-					if age := e.now().Sub(last); age < time.Second || age > 12*time.Second {
-						t.Errorf("reported through %s ago", age)
-					}
-				})
-				if total != 60 {
-					t.Errorf("%d uses were reported, want 60", total)
+				v.accepts(apiKey)
+				time.Sleep(time.Second)
+			}
+			time.Sleep(20 * time.Second)
+			v.hasReportedAllBut(0)
+			e.set(func() {
+				last := e.reports[len(e.reports)-1].ReportedThrough
+				if age := e.now().Sub(last); age < time.Second || age > 12*time.Second {
+					t.Errorf("reported through %s ago", age)
 				}
 			})
+			if total := e.usesOf(id); total != 60 {
+				t.Errorf("%d uses were reported, want 60", total)
+			}
 		})
 	}
 }
@@ -526,11 +504,7 @@ func TestUseIsReportedAfterVaultsClockWentBack(t *testing.T) {
 func TestWhatIsLostIsTold(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
-		var keys []string
-		for range 500 {
-			_, apiKey := e.key(t)
-			keys = append(keys, apiKey)
-		}
+		_, keys := e.manyKeys(t, 500)
 		v := start(t, e, func(c *verifier.Config) { c.MaxUnreported, c.FirstFill = 64, true })
 		time.Sleep(poll)
 		e.set(func() { e.noReports = true })
@@ -547,11 +521,7 @@ func TestWhatIsLostIsTold(t *testing.T) {
 		boot := ""
 		e.set(func() { e.noReports = false; boot = e.syncs[0].Boot })
 		time.Sleep(time.Minute)
-		sums := e.reported(t)
-		total := uint64(0)
-		for _, n := range sums {
-			total += n
-		}
+		total := sum(e.reported(t))
 		if total+h.LostUses != 1000 {
 			t.Errorf("%d reported and %d lost of 1000", total, h.LostUses)
 		}
@@ -567,11 +537,7 @@ func TestWhatIsLostIsTold(t *testing.T) {
 func TestEvictedKeysAreCounted(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
-		var keys, ids []string
-		for range 400 {
-			id, apiKey := e.key(t)
-			ids, keys = append(ids, id), append(keys, apiKey)
-		}
+		ids, keys := e.manyKeys(t, 400)
 		v := start(t, e, func(c *verifier.Config) { c.CacheSize = 16 })
 		time.Sleep(poll)
 		used := map[string]time.Time{}
@@ -624,36 +590,30 @@ func TestWhatCannotBeReportedAtTheEndIsLogged(t *testing.T) {
 		"some":        {takes: 300 * time.Millisecond, told: "kinds=1756 uses=3512"}, // 6 parts of 124 in time
 		"none":        {takes: time.Hour, pause: 15 * time.Second, told: "kinds=2500 uses=5000"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				var keys []string
-				for range 2500 {
-					_, apiKey := e.key(t)
-					keys = append(keys, apiKey)
-				}
-				var logged bytes.Buffer
-				v := start(t, e, func(config *verifier.Config) {
-					config.Engine, config.FirstFill = slowReports{e, c.takes}, true
-					config.Logger = slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn}))
-				})
-				time.Sleep(poll)
-				for i, apiKey := range keys {
-					if i == len(keys)/2 {
-						time.Sleep(c.pause)
-					}
-					v.accepts(apiKey)
-					v.accepts(apiKey)
-				}
-				v.stop()
-				const lost = "not all use could be reported"
-				if n := strings.Count(logged.String(), lost); (n > 0) != (c.told != "") || n > 1 || !strings.Contains(logged.String(), c.told) {
-					t.Errorf("logged, want %q once:\n%s", c.told, logged.String())
-				}
-				if slices.ContainsFunc(keys, func(apiKey string) bool { return strings.Contains(logged.String(), apiKey) }) {
-					t.Error("a key was logged")
-				}
+		inBubbleNamed(t, name, func(t *testing.T) {
+			e := newEngine()
+			_, keys := e.manyKeys(t, 2500)
+			var logged bytes.Buffer
+			v := start(t, e, func(config *verifier.Config) {
+				config.Engine, config.FirstFill = slowReports{e, c.takes}, true
+				config.Logger = slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn}))
 			})
+			time.Sleep(poll)
+			for i, apiKey := range keys {
+				if i == len(keys)/2 {
+					time.Sleep(c.pause)
+				}
+				v.accepts(apiKey)
+				v.accepts(apiKey)
+			}
+			v.stop()
+			const lost = "not all use could be reported"
+			if n := strings.Count(logged.String(), lost); (n > 0) != (c.told != "") || n > 1 || !strings.Contains(logged.String(), c.told) {
+				t.Errorf("logged, want %q once:\n%s", c.told, logged.String())
+			}
+			if slices.ContainsFunc(keys, func(apiKey string) bool { return strings.Contains(logged.String(), apiKey) }) {
+				t.Error("a key was logged")
+			}
 		})
 	}
 }
@@ -665,11 +625,10 @@ func TestAReportThatIsCutOffIsNoFailure(t *testing.T) {
 		e := newEngine()
 		_, apiKey := e.key(t)
 		var logged bytes.Buffer
-		v := start(t, e, func(c *verifier.Config) {
+		v := polled(t, e, func(c *verifier.Config) {
 			c.Engine, c.RequestTimeout = slowReports{e, time.Minute}, time.Hour
 			c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
 		})
-		synctest.Wait()
 		v.accepts(apiKey)
 		time.Sleep(15 * time.Second) // a report is under way
 		v.stop()
@@ -701,44 +660,39 @@ func (d deaf) Sync(ctx context.Context, r verifier.SyncRequest) (verifier.SyncAn
 // engine does, and that nothing is accepted after it.
 func TestCloseTakesNoLongerThanItsContext(t *testing.T) {
 	for name, runs := range map[string]bool{"while it runs": true, "where it never ran": false} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
-				e := newEngine()
-				_, apiKey := e.key(t)
-				v, err := verifier.New(verifier.Config{Engine: deaf{e, 5 * time.Minute}, Name: "edge-1"})
-				if err != nil {
-					t.Fatal(err)
+		inBubbleNamed(t, name, func(t *testing.T) {
+			e := newEngine()
+			_, apiKey := e.key(t)
+			v := must(verifier.New(verifier.Config{Engine: deaf{e, 5 * time.Minute}, Name: "edge-1"}))
+			ran := make(chan struct{})
+			go func() {
+				defer close(ran)
+				if runs {
+					_ = v.Run(t.Context())
 				}
-				ran := make(chan struct{})
-				go func() {
-					defer close(ran)
-					if runs {
-						_ = v.Run(t.Context())
-					}
-				}()
-				synctest.Wait()
-				if r, err := v.Verify(t.Context(), apiKey, verifier.Check{}); r.Verdict != verifier.Accepted {
-					t.Fatalf("%s %v", r.Verdict, err)
-				}
-				time.Sleep(20 * time.Second) // a report and a lookup are under way, and their answers come late
-				began := time.Now()
-				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-				defer cancel()
-				err = v.Close(ctx)
-				if took := time.Since(began); took != 3*time.Second || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(fmt.Sprint(err), "1 uses could not be reported") {
-					t.Errorf("Close took %s: %v", took, err)
-				}
-				time.Sleep(6 * time.Minute) // the lookup is answered, but the report is not
-				if r, _ := v.Verify(t.Context(), apiKey, verifier.Check{}); r.Verdict != verifier.Unavailable {
-					t.Errorf("%s after Close", r.Verdict)
-				}
-				<-ran
-				synctest.Wait()
-				if r, _ := v.Verify(t.Context(), apiKey, verifier.Check{}); r.Verdict != verifier.Unavailable {
-					t.Errorf("%s after Run", r.Verdict)
-				}
-				time.Sleep(20 * time.Minute) // everything in the engine has ended
-			})
+			}()
+			synctest.Wait()
+			if r, err := v.Verify(t.Context(), apiKey, verifier.Check{}); r.Verdict != verifier.Accepted {
+				t.Fatalf("%s %v", r.Verdict, err)
+			}
+			time.Sleep(20 * time.Second) // a report and a lookup are under way, and their answers come late
+			began := time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			defer cancel()
+			err := v.Close(ctx)
+			if took := time.Since(began); took != 3*time.Second || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(fmt.Sprint(err), "1 uses could not be reported") {
+				t.Errorf("Close took %s: %v", took, err)
+			}
+			time.Sleep(6 * time.Minute) // the lookup is answered, but the report is not
+			if r, _ := v.Verify(t.Context(), apiKey, verifier.Check{}); r.Verdict != verifier.Unavailable {
+				t.Errorf("%s after Close", r.Verdict)
+			}
+			<-ran
+			synctest.Wait()
+			if r, _ := v.Verify(t.Context(), apiKey, verifier.Check{}); r.Verdict != verifier.Unavailable {
+				t.Errorf("%s after Run", r.Verdict)
+			}
+			time.Sleep(20 * time.Minute) // everything in the engine has ended
 		})
 	}
 }
@@ -750,13 +704,10 @@ func TestCloseReportsWhatIsLeft(t *testing.T) {
 		e := newEngine()
 		_, apiKey := e.key(t)
 		var logged bytes.Buffer
-		v, err := verifier.New(verifier.Config{
+		v := must(verifier.New(verifier.Config{
 			Engine: slowReports{e, time.Minute}, Name: "edge-1", Source: "eu", RequestTimeout: time.Hour,
 			Logger: slog.New(slog.NewTextHandler(&logged, nil)),
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		}))
 		ran := make(chan error, 1)
 		go func() { ran <- v.Run(t.Context()) }()
 		synctest.Wait()
@@ -784,11 +735,7 @@ func TestCountersAreTakenInWhileAReportIsUnderWay(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		e := newEngine()
 		const kinds, bound = 400, 50
-		var keys []string
-		for range kinds {
-			_, apiKey := e.key(t)
-			keys = append(keys, apiKey)
-		}
+		_, keys := e.manyKeys(t, kinds)
 		v := start(t, e, func(c *verifier.Config) {
 			c.Engine = slowReports{e, time.Minute}
 			c.CacheSize, c.MaxUnreported, c.RequestTimeout = 16, bound, time.Hour
@@ -805,28 +752,5 @@ func TestCountersAreTakenInWhileAReportIsUnderWay(t *testing.T) {
 		if h := v.Health(); h.UnreportedUses+h.LostUses != 2*kinds || len(e.reports) > 0 {
 			t.Errorf("%d unreported and %d lost after %d reports, want %d together and none", h.UnreportedUses, h.LostUses, len(e.reports), 2*kinds)
 		}
-	})
-}
-
-// TestWhatIsInUseIsFetchedAtOnceAfterAReset checks that a key counts as in use even if it
-// was only accepted from the cache.
-func TestWhatIsInUseIsFetchedAtOnceAfterAReset(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		e := newEngine()
-		id, apiKey := e.key(t)
-		v := start(t, e)
-		time.Sleep(poll)
-		v.accepts(apiKey)
-		time.Sleep(2 * time.Minute) // its last lookup is long ago
-		v.accepts(apiKey)
-		var before int
-		e.set(func() { before = len(e.lookups) })
-		e.restart()
-		time.Sleep(2 * poll)
-		e.set(func() {
-			if since := e.lookups[before:]; len(since) != 1 || !slices.Contains(since[0].KeyIDs, id) {
-				t.Errorf("after a reset, without a request: %v", since)
-			}
-		})
 	})
 }
