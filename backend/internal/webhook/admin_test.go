@@ -31,20 +31,15 @@ func TestLoadingCostsByHooksNotKeys(t *testing.T) {
 		t.Errorf("New cost %s", c)
 	}
 	for range 3 {
-		if err := next.Recover(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, next.Recover(t.Context()))
 	}
 	if c := counting.Total(); c.List != 4 || c.Get != 3 || c.Writes() != 0 {
 		t.Errorf("loading cost %s", c)
 	}
 	for _, s := range next.Statuses() {
-		if s.Pending != 1000 {
+		if s.Pending != 1000 || len(next.queue(s.Name).byID["k7"].seqs) != 2 {
 			t.Errorf("%s: %d wait", s.Name, s.Pending)
 		}
-	}
-	if n, err := next.Outstanding(t.Context(), "k7"); err != nil || n != 6 {
-		t.Errorf("%d wait for k7, %v", n, err)
 	}
 	for _, op := range counting.Ops() {
 		if op.Kind == storetest.List && op.Path == "outbox/" {
@@ -55,16 +50,12 @@ func TestLoadingCostsByHooksNotKeys(t *testing.T) {
 
 func TestDeletingAHookLeavesNothing(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc := newReceiver(t, r.clock, status(500))
-	r.hook("ops", rc.URL)
+	r, rc := withHook(t, status(500))
 	r.hook("big", rc.URL, func(h *Hook) { h.Enabled = false })
 	r.enqueue(event("k1", 1), event("k1", 2), event("k2", 1))
 	r.quiet()
 	for range 2 {
-		if err := r.Delete(t.Context(), "ops"); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Delete(t.Context(), "ops"))
 	}
 	if left := append(r.memory.Paths("outbox/ops/"), r.memory.Paths("webhook/")...); len(left) != 1 {
 		t.Errorf("left: %v", left)
@@ -82,9 +73,7 @@ func TestDeletingAHookLeavesNothing(t *testing.T) {
 	// A webhook with a full outbox is gone at once. Its outbox is emptied later.
 	_, events := keysAndEvents(1199, 1)
 	r.enqueue(events...) // two of them are there already
-	if err := r.Delete(t.Context(), "big"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Delete(t.Context(), "big"))
 	if names, err := r.Names(t.Context()); err != nil || !slices.Equal(names, []string{"ops"}) {
 		t.Errorf("%v, %v", names, err)
 	}
@@ -100,9 +89,7 @@ func TestDeletingAHookLeavesNothing(t *testing.T) {
 	}
 	next := rigOn(t, r.memory.Clone(), r.clock)
 	for _, one := range []*rig{next, r} {
-		if err := one.Recover(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, one.Recover(t.Context()))
 		if left := append(one.memory.Paths("outbox/big/"), one.memory.Paths("webhook/")...); len(left) != 1 {
 			t.Errorf("left: %v", left)
 		}
@@ -112,23 +99,20 @@ func TestDeletingAHookLeavesNothing(t *testing.T) {
 
 func TestADeletedHookIsNotWrittenBack(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
 	there, release := make(chan struct{}), make(chan struct{})
-	rc := newReceiver(t, r.clock, func(n int, _ request, w http.ResponseWriter, _ *http.Request) {
+	r, _ := withHook(t, func(n int, _ request, w http.ResponseWriter, _ *http.Request) {
 		if n == 2 {
 			close(there)
 			<-release
 		}
 		w.WriteHeader(http.StatusGone - n%2) // 409, then 410
 	})
-	r.hook("ops", rc.URL)
 	r.enqueue(event("k1", 1))
 	r.quiet()
 	r.clock.Advance(schedule[0] * 2)
+	r.queue("ops").wakeUp() // its timer is late if the clock has moved just before it was started
 	<-there
-	if err := r.Delete(t.Context(), "ops"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Delete(t.Context(), "ops"))
 	close(release)
 	r.enqueue(event("k1", 2))
 	r.halt()
@@ -183,20 +167,12 @@ func TestDamagedEntries(t *testing.T) {
 	first.enqueue(event("k1", 1), event("k1", 2), event("k2", 1), event("k2", 2), event("k3", 1))
 	hooks, outboxes := foldersOf(memory)
 	for path, text := range map[string]string{"torn": `{"schema":1,"secrets":"s3cr3t`, "newer": `{"schema":2}`} {
-		if err := hooks.PutRaw(t.Context(), path, []byte(text)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, hooks.PutRaw(t.Context(), path, []byte(text)))
 	}
 	for place, text := range map[string]string{position("k1", 1): `{"schema":1,`, position("k2", 1): `{"schema":2}`, "what": "{}"} {
-		if err := outboxes.In("ops").PutRaw(t.Context(), place, []byte(text)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, outboxes.In("ops").PutRaw(t.Context(), place, []byte(text)))
 	}
-	r := rigOn(t, memory, first.clock)
-	r.Start()
-	if err := r.Recover(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	r := recovered(t, memory, first.clock)
 	r.enqueue(event("k4", 1))
 	r.quiet()
 	if ids := rc.firsts(); !slices.Equal(slices.Sorted(slices.Values(ids)), []string{"k1_2", "k3_1", "k4_1"}) {
@@ -243,13 +219,11 @@ func TestAnInvalidationIsTakenUpWhereNothingRuns(t *testing.T) {
 
 func TestStopDoesNotWaitForReceivers(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
 	there := make(chan struct{})
-	rc := newReceiver(t, r.clock, func(_ int, _ request, _ http.ResponseWriter, q *http.Request) {
+	r, _ := withHook(t, func(_ int, _ request, _ http.ResponseWriter, q *http.Request) {
 		close(there)
 		<-q.Context().Done()
 	})
-	r.hook("ops", rc.URL)
 	r.enqueue(event("k1", 1))
 	<-there
 	r.Stop() // the clock does not move, so waiting would never end
@@ -265,9 +239,7 @@ func TestStopDoesNotWaitForReceivers(t *testing.T) {
 
 func TestTheLogKeepsTheLastHundred(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc := newReceiver(t, r.clock, nil)
-	r.hook("ops", rc.URL)
+	r, _ := withHook(t, nil)
 	for seq := uint64(1); seq <= 250; seq++ {
 		r.enqueue(event("k1", seq))
 	}

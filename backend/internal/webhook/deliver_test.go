@@ -66,16 +66,12 @@ func TestEveryEventReachesAFlakyReceiverInOrder(t *testing.T) {
 	keys, events := keysAndEvents(25, 6)
 	r.enqueue(events...)
 	r.pass(1000 * time.Hour)
-	if err := checkInOrder(rc.firsts(), keys, 6); err != nil {
-		t.Error(err)
-	}
+	wantInOrder(t, rc.firsts(), keys, 6)
 	if rc.over != "" {
 		t.Errorf("two events of %s were on their way at once", rc.over)
 	}
 	for _, q := range rc.requests() {
-		if err := q.verify(h.Secrets[0].Value); err != nil {
-			t.Fatal(err)
-		}
+		must(t, q.verify(h.Secrets[0].Value))
 	}
 	if s := r.status("ops"); s.Pending != 0 || s.Hook.Failed != 0 || s.Hook.Dropped != 0 || s.Delivered != uint64(len(events)) || len(r.memory.Paths("outbox/")) != 0 {
 		t.Errorf("%+v", s)
@@ -84,14 +80,12 @@ func TestEveryEventReachesAFlakyReceiverInOrder(t *testing.T) {
 
 func TestKeysDoNotWaitForEachOther(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
 	release := make(chan struct{})
-	rc := newReceiver(t, r.clock, func(_ int, q request, _ http.ResponseWriter, _ *http.Request) {
+	r, rc := withHook(t, func(_ int, q request, _ http.ResponseWriter, _ *http.Request) {
 		if strings.HasPrefix(q.id, "slow_") {
 			<-release
 		}
 	})
-	r.hook("ops", rc.URL)
 	r.enqueue(event("slow", 1), event("slow", 2))
 	q := r.queue("ops")
 	for i := range 20 {
@@ -115,15 +109,13 @@ func TestKeysDoNotWaitForEachOther(t *testing.T) {
 // TestParallelIsBounded checks how many events are sent to a receiver at the same time.
 func TestParallelIsBounded(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
 	var open, most atomic.Int32
-	rc := newReceiver(t, r.clock, func(int, request, http.ResponseWriter, *http.Request) {
+	r, rc := withHook(t, func(int, request, http.ResponseWriter, *http.Request) {
 		n := open.Add(1)
 		for m := most.Load(); n > m && !most.CompareAndSwap(m, n); m = most.Load() {
 		}
 		open.Add(-1)
 	})
-	r.hook("ops", rc.URL)
 	_, events := keysAndEvents(200, 1)
 	r.enqueue(events...)
 	r.quiet()
@@ -136,13 +128,11 @@ func TestParallelIsBounded(t *testing.T) {
 // delays only other events of the same key.
 func TestAPoisonedEventDelaysItsKeyOnly(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc := newReceiver(t, r.clock, func(_ int, q request, w http.ResponseWriter, _ *http.Request) {
+	r, rc := withHook(t, func(_ int, q request, w http.ResponseWriter, _ *http.Request) {
 		if q.id == "bad_1" {
 			w.WriteHeader(http.StatusBadRequest)
 		}
 	})
-	r.hook("ops", rc.URL)
 	r.enqueue(event("bad", 1), event("bad", 2))
 	for seq := uint64(1); seq <= 300; seq++ {
 		r.enqueue(event("good", seq))
@@ -160,13 +150,10 @@ func TestAPoisonedEventDelaysItsKeyOnly(t *testing.T) {
 
 func TestEnqueueIsIdempotent(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
 	release := make(chan struct{})
-	rc := newReceiver(t, r.clock, func(int, request, http.ResponseWriter, *http.Request) { <-release })
-	r.hook("ops", rc.URL)
+	r, rc := withHook(t, func(int, request, http.ResponseWriter, *http.Request) { <-release })
 	r.hook("deaf", rc.URL, func(h *Hook) { h.Events = []string{"incident.*"} })
-	counting := storetest.NewCounting(r.memory)
-	r.hooks, r.outboxes = foldersOf(counting)
+	counting := r.count()
 	for range 3 {
 		r.enqueue(event("k1", 1), event("k1", 2))
 	}
@@ -187,9 +174,7 @@ func TestEnqueueIsIdempotent(t *testing.T) {
 // cannot be encoded, and always says which key it is about.
 func TestDataThatCannotBeSentIsLeftOut(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc := newReceiver(t, r.clock, nil)
-	r.hook("ops", rc.URL)
+	r, rc := withHook(t, nil)
 	last := event("k3", math.MaxUint64)
 	last.Data = map[string]any{"reason": long(maxData), "key_id": "somebody else"}
 	odd := event("k4", 1)
@@ -225,9 +210,7 @@ func TestOutboxesAreBounded(t *testing.T) {
 		t.Errorf("%+v", h)
 	}
 	// Recover stores the number of dropped events.
-	if err := r.Recover(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Recover(t.Context()))
 	next := rigOn(t, r.memory.Clone(), r.clock)
 	if h, err := next.Hook(t.Context(), "off"); err != nil || h.Dropped != 20 {
 		t.Errorf("%+v, %v", h, err)
@@ -235,18 +218,8 @@ func TestOutboxesAreBounded(t *testing.T) {
 	if n := len(r.status("up").Log); n > logSize {
 		t.Errorf("the log holds %d", n)
 	}
-}
-
-// TestAFullOutboxTakesIncidentsAllTheSame checks that a full outbox still accepts events
-// about incidents.
-func TestAFullOutboxTakesIncidentsAllTheSame(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, func(o *Options) { o.KeptEnabled, o.KeptDisabled = 20, 10 })
-	rc := newReceiver(t, r.clock, status(500))
-	r.hook("up", rc.URL)
-	_, events := keysAndEvents(30, 1)
-	opened := Event{Stream: "incident-1", Seq: 1, Type: "incident.opened", Time: r.clock.Now()}
-	r.enqueue(append(events, opened)...)
+	// A full outbox still accepts events about incidents.
+	r.enqueue(Event{Stream: "incident-1", Seq: 1, Type: "incident.opened", Time: r.clock.Now()})
 	r.quiet()
 	if s := r.status("up"); s.Pending != 21 || s.Hook.Dropped != 10 {
 		t.Errorf("%d events are kept and %d dropped, want 21 with that of the incident, and 10", s.Pending, s.Hook.Dropped)

@@ -15,9 +15,7 @@ import (
 func TestDocsStateTheRetriesOfTheCode(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/how-to/webhooks.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var delays []string
 	for _, d := range schedule {
 		text := fmt.Sprintf("%.0f h", d.Hours())

@@ -5,6 +5,7 @@ package webhook
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -98,9 +99,7 @@ func crash(t *testing.T, fault storetest.Fault, again bool) {
 	if again {
 		e = newEngine(2, count)
 	}
-	if err := next.Recover(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, next.Recover(t.Context()))
 	if !e.pay(t.Context(), next.Deliverer) {
 		t.Fatal("events are still owed")
 	}
@@ -204,10 +203,7 @@ func TestEverythingFailsAtOnce(t *testing.T) {
 	const keys, count, writers = 24, 5, 4
 	e := newEngine(keys, count)
 	var mu sync.Mutex
-	left := map[string][]Event{}
-	for key, events := range e.owed {
-		left[key] = events
-	}
+	left := maps.Clone(e.owed)
 	for life := 0; life < 20; life++ {
 		unsteady := &shaky{Storage: memory, every: 5}
 		if life == 19 {
@@ -247,12 +243,8 @@ func TestEverythingFailsAtOnce(t *testing.T) {
 	if len(left) != 0 {
 		t.Fatalf("%d keys still owe events", len(left))
 	}
-	if err := checkInOrder(rc.firsts(), e.keys, count); err != nil {
-		t.Error(err)
-	}
-	if names := memory.Paths("outbox/"); len(names) != 0 {
-		t.Errorf("left: %v", names)
-	}
+	wantInOrder(t, rc.firsts(), e.keys, count)
+	wantNoOutbox(t, memory)
 	if rc.over != "" {
 		t.Errorf("two events of %s were on their way at once", rc.over)
 	}
@@ -266,10 +258,7 @@ func TestHooksSurviveACrashAtAnyOperation(t *testing.T) {
 		r := newRig(t)
 		rc := newReceiver(t, r.clock, status(http.StatusGone))
 		r.faulty.Inject(fault)
-		secret, err := NewSecret(r.rand)
-		if err != nil {
-			t.Fatal(err)
-		}
+		secret := aSecret(t)
 		_, made := r.Update(t.Context(), "ops", func(h *Hook) error {
 			h.URL, h.AllowPrivate = rc.URL, true
 			h.SetSecret(secret, start, 0)
@@ -281,9 +270,7 @@ func TestHooksSurviveACrashAtAnyOperation(t *testing.T) {
 		r.halt()
 
 		next := rigOn(t, r.memory, r.clock)
-		if err := next.Recover(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, next.Recover(t.Context()))
 		h, err := next.Hook(t.Context(), "ops")
 		switch {
 		case err != nil:

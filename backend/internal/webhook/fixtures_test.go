@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -97,6 +98,44 @@ func rigOn(t *testing.T, memory *storetest.Memory, c *clock.Manual, change ...fu
 	return r
 }
 
+// recovered returns a running Deliverer that has read what memory holds.
+func recovered(t *testing.T, memory *storetest.Memory, c *clock.Manual) *rig {
+	t.Helper()
+	r := rigOn(t, memory, c)
+	r.Start()
+	must(t, r.Recover(t.Context()))
+	return r
+}
+
+// withHook returns a running Deliverer with the webhook "ops", and its receiver.
+func withHook(t *testing.T, answer func(int, request, http.ResponseWriter, *http.Request)) (*rig, *receiver) {
+	r := newRig(t)
+	rc := newReceiver(t, r.clock, answer)
+	r.hook("ops", rc.URL)
+	return r, rc
+}
+
+// withHookThatIsDown is withHook with a receiver that fails until up is set.
+func withHookThatIsDown(t *testing.T) (r *rig, rc *receiver, up *atomic.Bool) {
+	r = newRig(t)
+	rc, up = newReceiverThatIsDown(t, r.clock)
+	r.hook("ops", rc.URL)
+	return r, rc, up
+}
+
+// count counts the operations of storage from now on.
+func (r *rig) count() *storetest.Counting {
+	counting := storetest.NewCounting(r.memory)
+	r.hooks, r.outboxes = foldersOf(counting)
+	return counting
+}
+
+func aSecret(t *testing.T) string {
+	secret, err := NewSecret(rand.Reader)
+	must(t, err)
+	return secret
+}
+
 // halt stops the Deliverer, and waits for everything that it has started.
 func (r *rig) halt() {
 	r.mu.Lock()
@@ -108,10 +147,7 @@ func (r *rig) halt() {
 
 func (r *rig) hook(name, url string, change ...func(*Hook)) *Hook {
 	r.t.Helper()
-	secret, err := NewSecret(rand.Reader)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	secret := aSecret(r.t)
 	h, err := r.Update(r.t.Context(), name, func(h *Hook) error {
 		h.URL, h.AllowPrivate = url, true
 		h.SetSecret(secret, r.clock.Now(), 0)
@@ -120,35 +156,28 @@ func (r *rig) hook(name, url string, change ...func(*Hook)) *Hook {
 		}
 		return nil
 	})
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	return h
 }
 
 func (r *rig) update(name string, change func(*Hook)) {
 	r.t.Helper()
-	if _, err := r.Update(r.t.Context(), name, func(h *Hook) error {
+	_, err := r.Update(r.t.Context(), name, func(h *Hook) error {
 		change(h)
 		return nil
-	}); err != nil {
-		r.t.Fatal(err)
-	}
+	})
+	must(r.t, err)
 }
 
 func (r *rig) enqueue(events ...Event) {
 	r.t.Helper()
-	if err := r.Enqueue(r.t.Context(), events...); err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, r.Enqueue(r.t.Context(), events...))
 }
 
 func (r *rig) status(name string) Status {
 	r.t.Helper()
 	s, err := r.Status(r.t.Context(), name)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	return s
 }
 
@@ -311,14 +340,19 @@ func (rc *receiver) requests() []request {
 	return append([]request(nil), rc.got...)
 }
 
+func (rc *receiver) ids() (ids []string) {
+	for _, q := range rc.requests() {
+		ids = append(ids, q.id)
+	}
+	return ids
+}
+
 // firsts returns the ids of the events in the order in which each arrived first.
 func (rc *receiver) firsts() []string {
 	var ids []string
-	seen := map[string]bool{}
-	for _, q := range rc.requests() {
-		if !seen[q.id] {
-			seen[q.id] = true
-			ids = append(ids, q.id)
+	for _, id := range rc.ids() {
+		if !slices.Contains(ids, id) {
+			ids = append(ids, id)
 		}
 	}
 	return ids
@@ -350,6 +384,28 @@ func checkInOrder(ids, keys []string, count int) error {
 	return nil
 }
 
+func wantInOrder(t *testing.T, ids, keys []string, count int) {
+	t.Helper()
+	if err := checkInOrder(ids, keys, count); err != nil {
+		t.Error(err)
+	}
+}
+
+func wantNoOutbox(t *testing.T, memory *storetest.Memory) {
+	t.Helper()
+	if left := memory.Paths("outbox/"); len(left) != 0 {
+		t.Errorf("left: %v", left)
+	}
+}
+
 func status(code int) func(int, request, http.ResponseWriter, *http.Request) {
 	return func(_ int, _ request, w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }
+}
+
+// must ends the test if there is an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

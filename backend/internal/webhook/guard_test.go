@@ -148,9 +148,7 @@ func TestTheDiallerRefusesPrivateAddressesItself(t *testing.T) {
 		t.Errorf("%v, %v", conn, err)
 	}
 	conn, err := newGuard(nil, nil, true).DialContext(t.Context(), "tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	_ = conn.Close()
 }
 
@@ -169,16 +167,7 @@ func TestConnectionsAreNotSharedAcrossTheGuard(t *testing.T) {
 	}
 }
 
-func TestUnknownNames(t *testing.T) {
-	t.Parallel()
-	r, _, _ := secured(t, nil, nil)
-	r.hook("ops", "", public443)
-	if a := r.try("ops"); a.Failure != FailureDNS {
-		t.Errorf("%+v", a)
-	}
-}
-
-func TestTLS(t *testing.T) {
+func TestNamesAndTLS(t *testing.T) {
 	t.Parallel()
 	known := map[string][][]string{"example.com": {{"93.184.216.34"}}, "other.example": {{"93.184.216.34"}}}
 	r, rc, _ := secured(t, known, func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS10, tls.VersionTLS11 })
@@ -187,6 +176,10 @@ func TestTLS(t *testing.T) {
 		t.Errorf("TLS 1.1: %+v", a)
 	}
 	r, _, _ = secured(t, known, nil)
+	r.hook("ops", "https://unknown.example/", func(h *Hook) { h.AllowPrivate = false })
+	if a := r.try("ops"); a.Failure != FailureDNS {
+		t.Errorf("an unknown name: %+v", a)
+	}
 	r.hook("ops", "https://other.example/", func(h *Hook) { h.AllowPrivate = false })
 	if a := r.try("ops"); a.Failure != FailureTLS {
 		t.Errorf("a certificate of another name: %+v", a)

@@ -36,9 +36,7 @@ func (r *rig) holds() (paths []string) {
 	text := []byte(base64.StdEncoding.EncodeToString(theKey))
 	for _, path := range r.memory.Paths("") {
 		entry, err := r.memory.Get(r.t.Context(), path)
-		if err != nil {
-			r.t.Fatal(err)
-		}
+		must(r.t, err)
 		if entry != nil && bytes.Contains(entry.Value, text) {
 			paths = append(paths, path)
 		}
@@ -92,22 +90,15 @@ func TestAKeyThatIsKeptNowhereIsHandedOverOnce(t *testing.T) {
 func TestAKeyThatIsDeliveredLateCanBeClaimed(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	up := false
-	claims := newReceiver(t, r.clock, func(_ int, _ request, w http.ResponseWriter, _ *http.Request) {
-		if !up {
-			w.WriteHeader(http.StatusBadGateway)
-		}
-	})
+	claims, up := newReceiverThatIsDown(t, r.clock)
 	r.hook("claims", claims.URL, claimer)
 	r.enqueue(handover("k1", time.Hour))
 	for range 20 {
 		r.pass(time.Hour)
 		r.clock.Advance(time.Hour)
-		if err := r.redeem.Tick(t.Context(), nil); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.redeem.Tick(t.Context(), nil))
 	}
-	up = true
+	up.Store(true)
 	r.pass(24 * time.Hour)
 	all := claims.requests()
 	if c, err := r.redeem.Redeem(t.Context(), codeIn(all[len(all)-1]), "", 0); err != nil || !bytes.Equal(c.Sealed, theKey) {
@@ -186,9 +177,7 @@ func handOverWithFault(t *testing.T, fault storetest.Fault) {
 		r.faulty.Heal()
 		c.Advance(minReread)
 	}
-	if err := next.Recover(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, next.Recover(t.Context()))
 	if owed {
 		next.enqueue(e)
 	}
@@ -264,9 +253,7 @@ func TestWhoCanClaim(t *testing.T) {
 		t.Errorf("%v, %v, %v", found, some, err)
 	}
 	for _, name := range []string{"on", "second", "off"} {
-		if err := r.Delete(t.Context(), name); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Delete(t.Context(), name))
 	}
 	if found, some, err := r.Claiming(t.Context(), "billing"); !found || !some || err != nil {
 		t.Errorf("one for some keys: %v, %v, %v", found, some, err)
@@ -296,9 +283,7 @@ func TestADamagedClaimCostsItsCodeOnly(t *testing.T) {
 	r.enqueue(handover("k1", 0), event("k1", 2))
 	r.quiet()
 	for _, path := range r.memory.Paths("claim/") {
-		if err := r.memory.Put(t.Context(), &logical.StorageEntry{Key: path, Value: []byte(`{"schema":1,`)}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.memory.Put(t.Context(), &logical.StorageEntry{Key: path, Value: []byte(`{"schema":1,`)}))
 	}
 	r.pass(time.Hour)
 	all := claims.requests()

@@ -4,7 +4,6 @@ package webhook
 
 import (
 	"bytes"
-	"crypto/rand"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -18,10 +17,7 @@ import (
 
 func validHook(t *testing.T) *Hook {
 	t.Helper()
-	secret, err := NewSecret(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	secret := aSecret(t)
 	h := newHook("ops")
 	h.URL = "https://hooks.example.com/in?token=t0ps3cret"
 	h.SetSecret(secret, start, 0)
@@ -174,15 +170,10 @@ func TestSecretsOverlap(t *testing.T) {
 	t.Parallel()
 	h := validHook(t)
 	first := h.Secrets[0].Value
-	second, err := NewSecret(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	second := aSecret(t)
 	signatures := func(now time.Time) int {
 		s, err := h.sign("id", now, []byte("body"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return len(strings.Fields(s))
 	}
 	if n := signatures(start); n != 1 {
@@ -196,11 +187,7 @@ func TestSecretsOverlap(t *testing.T) {
 	if n := signatures(start.Add(time.Hour)); n != 1 {
 		t.Errorf("%d signatures after the overlap", n)
 	}
-	third, err := NewSecret(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	h.SetSecret(third, start, time.Hour)
+	h.SetSecret(aSecret(t), start, time.Hour)
 	if n := signatures(start); n != 3 {
 		t.Errorf("%d signatures inside two overlaps", n)
 	}
@@ -209,11 +196,7 @@ func TestSecretsOverlap(t *testing.T) {
 		t.Errorf("%d signatures after a change without overlap", n)
 	}
 	for range 5 {
-		s, err := NewSecret(rand.Reader)
-		if err != nil {
-			t.Fatal(err)
-		}
-		h.SetSecret(s, start, time.Hour)
+		h.SetSecret(aSecret(t), start, time.Hour)
 	}
 	if n := signatures(start); n != maxSecrets || h.Validate() != nil {
 		t.Errorf("%d signatures after many changes, %v", n, h.Validate())
@@ -255,9 +238,7 @@ func TestPrintedHooksHideSecrets(t *testing.T) {
 func TestStoredHooksKeepUnknownFields(t *testing.T) {
 	t.Parallel()
 	h := &Hook{}
-	if err := json.Unmarshal([]byte(`{"schema":1,"name":"x","dropped":7,"colour":"green"}`), h); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal([]byte(`{"schema":1,"name":"x","dropped":7,"colour":"green"}`), h))
 	raw, err := json.Marshal(h)
 	if err != nil || !strings.Contains(string(raw), `"colour":"green"`) || h.Dropped != 7 || !strings.Contains(string(raw), `"dropped":7`) {
 		t.Errorf("%s, %v", raw, err)

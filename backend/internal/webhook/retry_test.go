@@ -5,21 +5,17 @@ package webhook
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
 func TestRetriesFollowTheSchedule(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc := newReceiver(t, r.clock, status(500))
-	r.hook("ops", rc.URL)
-	counting := storetest.NewCounting(r.memory)
-	r.hooks, r.outboxes = foldersOf(counting)
+	r, rc := withHook(t, status(500))
+	counting := r.count()
 	r.enqueue(event("k1", 1))
 	r.pass(1000 * time.Hour)
 	got := rc.requests()
@@ -98,8 +94,7 @@ func TestRetriesOfClaimsLeaveTheScheduleAlone(t *testing.T) {
 		w.WriteHeader(http.StatusInternalServerError)
 	})
 	r.hook("claims", rc.URL, claimer)
-	counting := storetest.NewCounting(r.memory)
-	r.hooks, r.outboxes = foldersOf(counting)
+	counting := r.count()
 	r.enqueue(event("k1", 1))
 	r.pass(2 * time.Hour)
 	if n := len(rc.requests()); n < 100 || n > 125 {
@@ -128,9 +123,7 @@ func TestRetriesOfClaimsLeaveTheScheduleAlone(t *testing.T) {
 
 func TestRepeatedFailureDisables(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc, up := newReceiverThatIsDown(t, r.clock)
-	r.hook("ops", rc.URL)
+	r, rc, up := withHookThatIsDown(t)
 	r.enqueue(event("k1", 1), event("k1", 2), event("k1", 3), event("k1", 4), event("k2", 1))
 	r.pass(3000 * time.Hour)
 	s := r.status("ops")
@@ -160,9 +153,7 @@ func TestRepeatedFailureDisables(t *testing.T) {
 
 func TestFiveDaysWithoutSuccessDisable(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc := newReceiver(t, r.clock, status(500))
-	r.hook("ops", rc.URL)
+	r, rc := withHook(t, status(500))
 	// There are so many keys that no event runs out of attempts in this time.
 	_, events := keysAndEvents(2000, 1)
 	r.enqueue(events...)
@@ -182,9 +173,7 @@ func TestFiveDaysWithoutSuccessDisable(t *testing.T) {
 // was dropped long ago, and which had nothing to send since.
 func TestTimeWithoutEventsIsNoFailure(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc, up := newReceiverThatIsDown(t, r.clock)
-	r.hook("ops", rc.URL)
+	r, _, up := withHookThatIsDown(t)
 	r.enqueue(event("old", 1))
 	r.pass(1000 * time.Hour)
 	r.clock.Advance(500 * time.Hour)
@@ -203,15 +192,13 @@ func TestTimeWithoutEventsIsNoFailure(t *testing.T) {
 
 func TestGoneDisables(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
 	var gone atomic.Bool
 	gone.Store(true)
-	rc := newReceiver(t, r.clock, func(_ int, _ request, w http.ResponseWriter, _ *http.Request) {
+	r, rc := withHook(t, func(_ int, _ request, w http.ResponseWriter, _ *http.Request) {
 		if gone.Load() {
 			w.WriteHeader(http.StatusGone)
 		}
 	})
-	r.hook("ops", rc.URL)
 	r.enqueue(event("k1", 1), event("k1", 2))
 	r.pass(1000 * time.Hour)
 	s := r.status("ops")
@@ -220,20 +207,14 @@ func TestGoneDisables(t *testing.T) {
 	}
 	// The same holds if another process enables it.
 	gone.Store(false)
-	next := rigOn(t, r.memory.Clone(), r.clock)
-	next.Start()
-	if err := next.Recover(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	next := recovered(t, r.memory.Clone(), r.clock)
 	next.quiet()
 	if len(rc.requests()) != 1 {
 		t.Error("a disabled hook was sent something")
 	}
 	next.update("ops", func(h *Hook) { h.Enabled = true })
 	next.quiet()
-	if err := checkInOrder(rc.firsts(), []string{"k1"}, 2); err != nil {
-		t.Error(err)
-	}
+	wantInOrder(t, rc.firsts(), []string{"k1"}, 2)
 }
 
 // TestRetryAfterHoldsUpTheHook checks that a Retry-After header delays all events of the
@@ -242,14 +223,12 @@ func TestRetryAfterHoldsUpTheHook(t *testing.T) {
 	t.Parallel()
 	for _, code := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable} {
 		for header, most := range map[string]time.Duration{"600": 600 * time.Second, "999999999": maxHold} {
-			r := newRig(t)
-			rc := newReceiver(t, r.clock, func(n int, _ request, w http.ResponseWriter, _ *http.Request) {
+			r, rc := withHook(t, func(n int, _ request, w http.ResponseWriter, _ *http.Request) {
 				if n == 1 {
 					w.Header().Set("Retry-After", header)
 					w.WriteHeader(code)
 				}
 			})
-			r.hook("ops", rc.URL)
 			r.enqueue(event("k1", 1))
 			r.quiet()
 			r.enqueue(event("k2", 1))
@@ -288,11 +267,8 @@ func TestRetryAfterIsBounded(t *testing.T) {
 // receiver is down, and soon notices when it is back.
 func TestAReceiverThatIsDownCostsLittleAndIsFoundAgain(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc, up := newReceiverThatIsDown(t, r.clock)
-	r.hook("ops", rc.URL)
-	counting := storetest.NewCounting(r.memory)
-	r.hooks, r.outboxes = foldersOf(counting)
+	r, rc, up := withHookThatIsDown(t)
+	counting := r.count()
 	keys, events := keysAndEvents(300, 2)
 	r.enqueue(events...)
 	counting.Reset()
@@ -310,13 +286,7 @@ func TestAReceiverThatIsDownCostsLittleAndIsFoundAgain(t *testing.T) {
 	if took := r.clock.Elapsed() - at; took > maxPause+maxPause/5 {
 		t.Errorf("it took %s to find it again", took)
 	}
-	var ids []string
-	for _, q := range rc.requests()[down:] {
-		ids = append(ids, q.id)
-	}
-	if err := checkInOrder(ids, keys, 2); err != nil {
-		t.Error(err)
-	}
+	wantInOrder(t, rc.ids()[down:], keys, 2)
 	if s := r.status("ops"); s.Pending != 0 || !s.Hook.FailingSince.IsZero() || s.Failures != 0 {
 		t.Errorf("%+v", s)
 	}
@@ -326,14 +296,12 @@ func TestAReceiverThatIsDownCostsLittleAndIsFoundAgain(t *testing.T) {
 // back for a moment again and again, so that they are sent early.
 func TestNoEventIsGivenUpOnEarly(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
 	var up atomic.Bool
-	rc := newReceiver(t, r.clock, func(_ int, q request, w http.ResponseWriter, _ *http.Request) {
+	r, rc := withHook(t, func(_ int, q request, w http.ResponseWriter, _ *http.Request) {
 		if !up.Load() && !strings.HasPrefix(q.id, "good_") {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
 	})
-	r.hook("ops", rc.URL)
 	keys, events := keysAndEvents(6, 1)
 	r.enqueue(events...)
 	// The webhook pauses and resumes about every half an hour.
@@ -344,44 +312,27 @@ func TestNoEventIsGivenUpOnEarly(t *testing.T) {
 		r.pass(time.Minute)
 		r.clock.Advance(20 * time.Minute)
 	}
-	tries := 0
-	for _, q := range rc.requests() {
-		if q.id == "k0_1" {
-			tries++
-		}
-	}
+	tries := len(slices.DeleteFunc(rc.ids(), func(id string) bool { return id != "k0_1" }))
 	if s := r.status("ops"); s.Hook.Failed != 0 || s.Pending != 6 || tries < 12 {
 		t.Fatalf("%+v, %d wait, %d attempts", s.Hook, s.Pending, tries)
 	}
 	up.Store(true)
 	before := len(rc.requests())
 	r.pass(40 * time.Hour)
-	var ids []string
-	for _, q := range rc.requests()[before:] {
-		ids = append(ids, q.id)
-	}
-	if err := checkInOrder(ids, keys, 1); err != nil {
-		t.Error(err)
-	}
+	wantInOrder(t, rc.ids()[before:], keys, 1)
 }
 
 // TestAClockThatIsSetBackDelaysLittle checks that no attempt comes later than the schedule
 // allows after the clock was set back.
 func TestAClockThatIsSetBackDelaysLittle(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc := newReceiver(t, r.clock, status(500))
-	r.hook("ops", rc.URL)
+	r, rc := withHook(t, status(500))
 	r.enqueue(event("k1", 1))
 	r.pass(time.Hour)
 	n := len(rc.requests())
 	r.halt()
 	r.clock.Jump(-10000 * time.Hour)
-	next := rigOn(t, r.memory, r.clock)
-	next.Start()
-	if err := next.Recover(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	next := recovered(t, r.memory, r.clock)
 	next.pass(maxDelay)
 	if len(rc.requests()) == n {
 		t.Error("nothing was tried")
@@ -392,9 +343,7 @@ func TestAClockThatIsSetBackDelaysLittle(t *testing.T) {
 // changes it, and a delivery succeeds later. A new process must not count from the failure.
 func TestAFailureThatIsOverIsNotReadAgain(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc, up := newReceiverThatIsDown(t, r.clock)
-	r.hook("ops", rc.URL)
+	r, _, up := withHookThatIsDown(t)
 	r.enqueue(event("k1", 1))
 	r.quiet()
 	r.update("ops", func(h *Hook) { h.Events = []string{"version.*"} })

@@ -22,9 +22,7 @@ import (
 func (r *rig) try(name string) Attempt {
 	r.t.Helper()
 	a, err := r.Test(r.t.Context(), name)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	return a
 }
 
@@ -34,10 +32,7 @@ func TestMessagesFollowTheSpecification(t *testing.T) {
 	rc := newReceiver(t, r.clock, nil)
 	h := r.hook("ops", rc.URL+"/in?a=b")
 	first := h.Secrets[0].Value
-	second, err := NewSecret(r.rand)
-	if err != nil {
-		t.Fatal(err)
-	}
+	second := aSecret(t)
 	r.update("ops", func(h *Hook) { h.SetSecret(second, r.clock.Now(), time.Hour) })
 	r.enqueue(event("k1", 1))
 	r.quiet()
@@ -98,9 +93,7 @@ func TestATestIsSentAtOnce(t *testing.T) {
 // test message was delivered, but not when it has failed.
 func TestADeliveredTestSendsWhatWaits(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc, up := newReceiverThatIsDown(t, r.clock)
-	r.hook("ops", rc.URL)
+	r, rc, up := withHookThatIsDown(t)
 	r.enqueue(event("k1", 1), event("k2", 1))
 	r.pass(time.Minute) // two attempts each; the next ones are minutes away
 	for _, isUp := range []bool{false, true} {
@@ -118,9 +111,7 @@ func TestADeliveredTestSendsWhatWaits(t *testing.T) {
 // if no event is left to send.
 func TestADeliveredTestEndsAFailure(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc, up := newReceiverThatIsDown(t, r.clock)
-	r.hook("ops", rc.URL)
+	r, _, up := withHookThatIsDown(t)
 	r.enqueue(event("k1", 1))
 	r.pass(4 * 24 * time.Hour)
 	if s := r.status("ops"); s.Pending != 0 || s.Hook.FailingSince.IsZero() {
@@ -136,13 +127,15 @@ func TestADeliveredTestEndsAFailure(t *testing.T) {
 // TestAnswers checks how each answer of a receiver counts.
 func TestAnswers(t *testing.T) {
 	t.Parallel()
-	hijack := func(w http.ResponseWriter, text string) {
-		conn, _, err := http.NewResponseController(w).Hijack()
-		if err != nil {
-			panic(err)
+	raw := func(text string) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) {
+			conn, _, err := http.NewResponseController(w).Hijack()
+			if err != nil {
+				panic(err)
+			}
+			_, _ = conn.Write([]byte(text))
+			_ = conn.Close()
 		}
-		_, _ = conn.Write([]byte(text))
-		_ = conn.Close()
 	}
 	var redirected atomic.Int32
 	inside := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { redirected.Add(1) }))
@@ -173,28 +166,18 @@ func TestAnswers(t *testing.T) {
 				}
 			}
 		}, "", 200},
-		"1 GB announced": {func(w http.ResponseWriter, _ *http.Request) {
-			hijack(w, "HTTP/1.1 200 OK\r\nContent-Length: 1073741824\r\n\r\nx")
-		}, "", 200},
-		"a giant header": {func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X", long(1<<20)) }, FailureHeader, 0},
-		"many headers": {func(w http.ResponseWriter, _ *http.Request) {
-			hijack(w, "HTTP/1.1 200 OK\r\n"+strings.Repeat("A: b\r\n", 10000)+"\r\n")
-		}, FailureHeader, 0},
-		"many interim answers": {func(w http.ResponseWriter, _ *http.Request) {
-			hijack(w, strings.Repeat("HTTP/1.1 103 Early Hints\r\nA: b\r\n\r\n", 5000)+"HTTP/1.1 200 OK\r\n\r\n")
-		}, FailureHeader, 0},
-		"the end after the header": {func(w http.ResponseWriter, _ *http.Request) {
-			hijack(w, "HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhalf")
-		}, "", 200},
-		"the end in the header": {func(w http.ResponseWriter, _ *http.Request) { hijack(w, "HTTP/1.1 200 OK\r\nContent-Le") }, FailureAnswer, 0},
-		"the end":               {func(w http.ResponseWriter, _ *http.Request) { hijack(w, "") }, FailureLost, 0},
-		"something else":        {func(w http.ResponseWriter, _ *http.Request) { hijack(w, "SSH-2.0-OpenSSH_9.2\r\n") }, FailureAnswer, 0},
+		"1 GB announced":           {raw("HTTP/1.1 200 OK\r\nContent-Length: 1073741824\r\n\r\nx"), "", 200},
+		"a giant header":           {func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X", long(1<<20)) }, FailureHeader, 0},
+		"many headers":             {raw("HTTP/1.1 200 OK\r\n" + strings.Repeat("A: b\r\n", 10000) + "\r\n"), FailureHeader, 0},
+		"many interim answers":     {raw(strings.Repeat("HTTP/1.1 103 Early Hints\r\nA: b\r\n\r\n", 5000) + "HTTP/1.1 200 OK\r\n\r\n"), FailureHeader, 0},
+		"the end after the header": {raw("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhalf"), "", 200},
+		"the end in the header":    {raw("HTTP/1.1 200 OK\r\nContent-Le"), FailureAnswer, 0},
+		"the end":                  {raw(""), FailureLost, 0},
+		"something else":           {raw("SSH-2.0-OpenSSH_9.2\r\n"), FailureAnswer, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := newRig(t)
-			rc := newReceiver(t, r.clock, func(_ int, _ request, w http.ResponseWriter, q *http.Request) { test.answer(w, q) })
-			r.hook("ops", rc.URL)
+			r, rc := withHook(t, func(_ int, _ request, w http.ResponseWriter, q *http.Request) { test.answer(w, q) })
 			a := r.try("ops")
 			if a.Failure != test.failure || a.Status != test.status {
 				t.Errorf("%q, status %d", a.Failure, a.Status)
@@ -218,13 +201,9 @@ func TestNoConnection(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	address := listener.Addr().String()
-	if err := listener.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, listener.Close())
 	r.hook("ops", "http://"+address)
 	if a := r.try("ops"); a.Failure != FailureConnect {
 		t.Errorf("%q", a.Failure)
@@ -277,12 +256,10 @@ func TestAnAnswerThatNeverEndsHoldsNothingUp(t *testing.T) {
 // time of the attempt passes once answer has called there.
 func held(t *testing.T, answer func(w http.ResponseWriter, q *http.Request, there func())) []Attempt {
 	t.Helper()
-	r := newRig(t)
 	there := make(chan struct{})
-	rc := newReceiver(t, r.clock, func(_ int, _ request, w http.ResponseWriter, q *http.Request) {
+	r, _ := withHook(t, func(_ int, _ request, w http.ResponseWriter, q *http.Request) {
 		answer(w, q, func() { close(there) })
 	})
-	r.hook("ops", rc.URL)
 	r.enqueue(event("k1", 1))
 	<-there
 	r.clock.Advance(attemptTimeout)

@@ -23,6 +23,13 @@ func unreadable(paths ...string) storetest.Fault {
 	}}
 }
 
+// storedBefore returns a Deliverer that has not yet read the webhook that another one has stored.
+func storedBefore(t *testing.T, name string, change ...func(*Hook)) *rig {
+	memory, c := storetest.NewMemory(), clock.NewManual(start)
+	rigOn(t, memory, c).hook(name, away(t), change...)
+	return rigOn(t, memory, c)
+}
+
 // TestAHookThatCannotBeReadHoldsNothingUp checks that the other webhook gets its events at
 // once if the entry or the outbox of one cannot be read. That one gets its events once it
 // can be read.
@@ -57,8 +64,8 @@ func TestAHookThatCannotBeReadHoldsNothingUp(t *testing.T) {
 			if s := r.status("bad"); s.Hook != nil || s.Unreadable == nil {
 				t.Errorf("%+v", s)
 			}
-			if n, err := r.Outstanding(t.Context(), "k1"); err != nil || n != 2 {
-				t.Errorf("%d wait, %v", n, err)
+			if n := len(r.queue("bad").byID["k1"].seqs); n != 2 {
+				t.Errorf("%d wait", n)
 			}
 			if n := len(bad.requests()); n != 0 {
 				t.Errorf("it was told of %d events", n)
@@ -75,16 +82,12 @@ func TestAHookThatCannotBeReadHoldsNothingUp(t *testing.T) {
 			}
 			r.faulty.Heal()
 			c.Advance(maxReread)
-			if err := r.Recover(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, r.Recover(t.Context()))
 			r.quiet()
 			if got := slices.Sorted(slices.Values(bad.firsts())); !slices.Equal(got, []string{"k0_1", "k1_1", "k1_2"}) {
 				t.Errorf("once it can be read it is told %v", got)
 			}
-			if left := memory.Paths("outbox/"); len(left) != 0 {
-				t.Errorf("left: %v", left)
-			}
+			wantNoOutbox(t, memory)
 			if strings.Count(r.logged.String(), "cannot be read") != 1 {
 				t.Errorf("the log: %s", r.logged)
 			}
@@ -107,9 +110,7 @@ func TestWhatOneAsksForIsReadAgainAtOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			memory, c := storetest.NewMemory(), clock.NewManual(start)
-			rigOn(t, memory, c).hook("ops", away(t))
-			r := rigOn(t, memory, c)
+			r := storedBefore(t, "ops")
 			r.faulty.Inject(unreadable("webhook/ops"))
 			r.enqueue(event("k1", 1))
 			r.faulty.Heal()
@@ -117,8 +118,8 @@ func TestWhatOneAsksForIsReadAgainAtOnce(t *testing.T) {
 				t.Error(err)
 			}
 			if s, err := r.Status(t.Context(), "ops"); name == "delete" {
-				if !errors.Is(err, ErrNoHook) || memory.Len() != 0 {
-					t.Errorf("after the deletion: %v, left %v", err, memory.Paths(""))
+				if !errors.Is(err, ErrNoHook) || r.memory.Len() != 0 {
+					t.Errorf("after the deletion: %v, left %v", err, r.memory.Paths(""))
 				}
 			} else if err != nil || s.Hook == nil || s.Pending != 1 {
 				t.Errorf("%+v, %v", s, err)
@@ -131,9 +132,7 @@ func TestWhatOneAsksForIsReadAgainAtOnce(t *testing.T) {
 // however many requests have tried that in vain before.
 func TestRequestsDoNotPutOffTheNextAttempt(t *testing.T) {
 	t.Parallel()
-	memory, c := storetest.NewMemory(), clock.NewManual(start)
-	rigOn(t, memory, c).hook("claims", away(t), claimer)
-	r := rigOn(t, memory, c)
+	r := storedBefore(t, "claims", claimer)
 	r.faulty.Inject(unreadable("webhook/claims"))
 	for range 6 {
 		if _, why, err := r.Claimable(t.Context(), event("k1", 1)); !strings.Contains(why, "cannot be read") || err != nil {
@@ -144,10 +143,8 @@ func TestRequestsDoNotPutOffTheNextAttempt(t *testing.T) {
 		t.Errorf("it was read %d times, want once to load it and once for each request", n)
 	}
 	r.faulty.Heal()
-	c.Advance(minReread)
-	if err := r.Recover(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	r.clock.Advance(minReread)
+	must(t, r.Recover(t.Context()))
 	if all := r.Statuses(); len(all) != 1 || all[0].Unreadable != nil {
 		t.Errorf("%s after the first failure: %+v", minReread, all)
 	}
@@ -163,12 +160,8 @@ func TestAHookOfANewerPluginIsToldLater(t *testing.T) {
 	first.hook("ops", rc.URL, func(h *Hook) { h.Events = []string{"version.*"} })
 	hooks, _ := foldersOf(memory)
 	stored, err := hooks.GetRaw(t.Context(), "ops")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := hooks.PutRaw(t.Context(), "ops", []byte(`{"schema":2}`)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, hooks.PutRaw(t.Context(), "ops", []byte(`{"schema":2}`)))
 	old := rigOn(t, memory, c, func(o *Options) { o.KeptDisabled = 3 })
 	old.Start()
 	unwanted := event("k1", 1)
@@ -182,48 +175,31 @@ func TestAHookOfANewerPluginIsToldLater(t *testing.T) {
 		t.Errorf("%d events are kept", n)
 	}
 	old.halt()
-	if err := hooks.PutRaw(t.Context(), "ops", stored); err != nil {
-		t.Fatal(err)
-	}
-	next := rigOn(t, memory, c)
-	next.Start()
-	if err := next.Recover(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, hooks.PutRaw(t.Context(), "ops", stored))
+	next := recovered(t, memory, c)
 	next.quiet()
 	if got := rc.firsts(); !slices.Equal(got, []string{"k1_2", "k1_3"}) {
 		t.Errorf("it was told %v", got)
 	}
-	if left := memory.Paths("outbox/"); len(left) != 0 {
-		t.Errorf("left: %v", left)
-	}
+	wantNoOutbox(t, memory)
 }
 
 // TestADamagedHookKeepsNothing checks that no events are stored for a webhook that is
 // damaged, because it has to be made again.
 func TestADamagedHookKeepsNothing(t *testing.T) {
 	t.Parallel()
-	memory, c := storetest.NewMemory(), clock.NewManual(start)
-	first := rigOn(t, memory, c)
-	first.hook("ops", away(t))
-	hooks, _ := foldersOf(memory)
-	if err := hooks.PutRaw(t.Context(), "ops", []byte(`{"schema":1,`)); err != nil {
-		t.Fatal(err)
-	}
-	r := rigOn(t, memory, c)
+	r := storedBefore(t, "ops")
+	hooks, _ := foldersOf(r.memory)
+	must(t, hooks.PutRaw(t.Context(), "ops", []byte(`{"schema":1,`)))
 	r.enqueue(event("k1", 1))
-	if left := memory.Paths("outbox/"); len(left) != 0 {
-		t.Errorf("left: %v", left)
-	}
+	wantNoOutbox(t, r.memory)
 }
 
 // TestACallerWhoLeavesSaysNothingOfStorage checks that webhooks whose reading was cut short
 // by the end of a request are read by the next one.
 func TestACallerWhoLeavesSaysNothingOfStorage(t *testing.T) {
 	t.Parallel()
-	memory, c := storetest.NewMemory(), clock.NewManual(start)
-	rigOn(t, memory, c).hook("ops", away(t))
-	r := rigOn(t, memory, c)
+	r := storedBefore(t, "ops")
 	ctx, leave := context.WithCancel(t.Context())
 	r.faulty.Before(func(op storetest.Op) {
 		if op.Path == "webhook/ops" {
@@ -248,9 +224,7 @@ func TestACallerWhoLeavesSaysNothingOfStorage(t *testing.T) {
 // read delays only its key, and is dropped after the time of all attempts.
 func TestAnOutboxEntryThatCannotBeReadHoldsUpItsKeyOnly(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc := newReceiver(t, r.clock, nil)
-	r.hook("ops", rc.URL)
+	r, rc := withHook(t, nil)
 	r.faulty.Inject(unreadable("outbox/ops/" + position("bad", 1)))
 	r.enqueue(event("bad", 1), event("bad", 2))
 	const others = 200
