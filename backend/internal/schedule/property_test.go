@@ -5,6 +5,7 @@ package schedule_test
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -82,6 +83,9 @@ func TestNextIsStrictlyAfterLastAndMonotone(t *testing.T) {
 		if !na.After(a) || !nb.After(b) {
 			t.Fatalf("%v -> %v, %v -> %v", a, na, b, nb)
 		}
+		if due, next := s.Due(a, a, id); due || !next.After(a) {
+			t.Fatalf("right after a rotation: %v, %v", due, next)
+		}
 		if nb.Before(na) {
 			t.Fatalf("a later rotation made the next one earlier: %v -> %v, %v -> %v", a, na, b, nb)
 		}
@@ -109,16 +113,6 @@ func TestJitterIsFixedPerKeyAndBounded(t *testing.T) {
 			if after := plain.Next(fire, id); !s.Next(last, id).Before(after) {
 				t.Fatalf("jitter went past the next fire %v", after)
 			}
-		}
-	})
-}
-
-func TestNotDueRightAfterARotation(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		s, id, now := drawSpec(t), keyIDs.Draw(t, "key"), drawTime(t, "now")
-		due, next := s.Due(now, now, id)
-		if due || !next.After(now) {
-			t.Fatalf("%v, %v", due, next)
 		}
 	})
 }
@@ -256,54 +250,21 @@ func TestCronFiresWhereTheParsersScheduleDoes(t *testing.T) {
 	})
 }
 
-func TestMinIntervalIsReached(t *testing.T) {
-	for _, expr := range []string{"*/7 * * * *", "0 0,23 * * *", "0 3 * * mon,thu", "0 0 1 * *", "0 0 31 * *", "0 0 13 * 5", "5 4 */9 * *", "0 0 29 2 *", "0 22 1 1,3 0"} {
-		s := spec{Cron: expr}
-		c := oracle(t, expr)
-		least := time.Duration(1<<63 - 1)
-		end := at("2031-01-01 00:00:00")
-		if s.MinInterval() < time.Hour {
-			end = at("2001-03-01 00:00:00")
-		}
-		for fire := c.Next(at("2001-01-01 00:00:00")); fire.Before(end); {
-			then := c.Next(fire)
-			least = min(least, then.Sub(fire))
-			fire = then
-		}
-		if got := s.MinInterval(); got != least {
-			t.Errorf("%q: %v, counted %v", expr, got, least)
-		}
-	}
-}
-
 func TestManyExpressionsDoNotFillTheMemoryAndStayRight(t *testing.T) {
-	for range 2 {
-		for i := range 600 {
-			s := spec{Cron: fmt.Sprintf("%d %d * * *", i%60, i/60)}
-			want := at("2026-03-02 00:00:00").Add(time.Duration(i%60)*time.Minute + time.Duration(i/60)*time.Hour)
-			if got := s.Next(at("2026-03-01 23:59:59"), ""); !got.Equal(want) {
-				t.Fatalf("%s: %v", s.Cron, got)
-			}
-		}
-	}
-}
-
-func TestConcurrentUse(t *testing.T) {
-	done := make(chan struct{})
+	var all sync.WaitGroup
 	for g := range 8 {
-		go func() {
-			defer func() { done <- struct{}{} }()
-			for i := range 300 {
-				s := spec{Cron: fmt.Sprintf("%d %d * * *", (g+i)%60, i%24)}
-				if next := s.Next(at("2026-03-01 23:59:59"), "k"); next.Minute() != (g+i)%60 || next.Hour() != i%24 {
-					t.Errorf("%s: %v", s.Cron, next)
+		all.Go(func() {
+			for n := range 2 * 600 {
+				i := (g + n) % 600
+				s := spec{Cron: fmt.Sprintf("%d %d * * *", i%60, i/60)}
+				want := at("2026-03-02 00:00:00").Add(time.Duration(i) * time.Minute)
+				if got := s.Next(at("2026-03-01 23:59:59"), ""); !got.Equal(want) {
+					t.Errorf("%s: %v", s.Cron, got)
 				}
 			}
-		}()
+		})
 	}
-	for range 8 {
-		<-done
-	}
+	all.Wait()
 }
 
 func FuzzSpec(f *testing.F) {

@@ -196,7 +196,9 @@ func TestMinInterval(t *testing.T) {
 		"0 0 1 jan ?":     365 * day,
 		"30 4 */1 * 0":    7 * day, // a step of 1 is a star
 		"0 0 */2 * 1":     day,     // one of 2 is not, so either matches
-		"0 3 * *":         0,       // invalid
+		"5 4 */9 * *":     day,     // from 28 February to 1 March
+		"0 22 1 1,3 0":    day,
+		"0 3 * *":         0, // invalid
 	} {
 		if got := (spec{Cron: expr}).MinInterval(); got != want {
 			t.Errorf("%q: %v, want %v", expr, got, want)

@@ -79,11 +79,23 @@ func TestGapsCountChangesOfClocks(t *testing.T) {
 		"CRON_TZ=Pacific/Apia 0 9 * * *":     {24 * time.Hour, 24 * time.Hour}, // it skipped a day in 2011
 		"CRON_TZ=Europe/Berlin 0 0 29 FEB ?": {1461 * 24 * time.Hour, 1461 * 24 * time.Hour},
 		"CRON_TZ=Europe/Berlin 30 1,2 * * *": {30 * time.Minute, 24 * time.Hour},
+
+		"0 * * * *":    {time.Hour, time.Hour},
+		"0 0 * * *":    {24 * time.Hour, 24 * time.Hour},
+		"0 9-17 * * *": {time.Hour, 16 * time.Hour},
+		"0 0 * * 1-5":  {24 * time.Hour, 72 * time.Hour},
+		"0 0 1 * *":    {28 * 24 * time.Hour, 31 * 24 * time.Hour},
+		"0 0 29 2 *":   {1461 * 24 * time.Hour, 1461 * 24 * time.Hour},
+		// This is from 31 January 23:59 to 1 January of the next year, with a leap day in between.
+		"* * * 1 *": {time.Minute, 335*24*time.Hour + time.Minute},
 	} {
 		s := spec{Cron: cron}
-		if s.MinInterval() != want[0] || s.MaxInterval() != want[1] {
+		if s.Validate() != nil || s.MinInterval() != want[0] || s.MaxInterval() != want[1] {
 			t.Errorf("%s: %v to %v, want %v", cron, s.MinInterval(), s.MaxInterval(), want)
 		}
+	}
+	if got := (spec{Period: time.Hour}).MaxInterval(); got != time.Hour {
+		t.Errorf("period: got %s", got)
 	}
 	tooLong := spec{Cron: "CRON_TZ=Europe/Berlin 0 9 * * *", Window: 24 * time.Hour}
 	if err := tooLong.Validate(); err == nil {
