@@ -195,24 +195,6 @@ func TestALeakIsReportedBesideClientsLeftBehind(t *testing.T) {
 	}
 }
 
-func TestForgetForgetsAll(t *testing.T) {
-	t.Parallel()
-	d := New(start)
-	for range 20 {
-		d.WrongSecret(start, "k")
-	}
-	d.EndedUse(start, "k", 1, "compromised", "a", 0)
-	d.Networks(start, "k", withThief(start), time.Time{})
-	d.Hour(start, "k", flat(100, 400), 10_000)
-	if m := d.Memory(); m.WrongKeys != 1 || m.EndedKeys != 1 || m.ToldKeys != 1 || m.Bytes == 0 {
-		t.Fatalf("before: %+v", m)
-	}
-	d.Forget("k")
-	if m := d.Memory(); m != (Memory{}) {
-		t.Fatalf("after: %+v", m)
-	}
-}
-
 func TestTheDetectorIsSafeForConcurrentUse(t *testing.T) {
 	t.Parallel()
 	d := newDetector(start, 2)

@@ -57,14 +57,12 @@ func TestANewNetworkIsReportedOnce(t *testing.T) {
 	t.Parallel()
 	d := New(start)
 	for i := range 3 {
-		f, found := d.Networks(start, "k", withThief(start), time.Time{})
-		if found != (i != 1) {
+		if _, found := d.Networks(start, "k", withThief(start), time.Time{}); found != (i != 1) {
 			t.Errorf("look %d: %t", i, found)
 		}
 		if i == 1 {
 			d.Retract(&Finding{KeyID: "k", Kind: UnseenSource}) // there was no room for it
 		}
-		_ = f
 	}
 }
 

@@ -163,14 +163,8 @@ func TestOneFindingForEachCause(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			got := replay(New(start), noisy(7, 1600, c.mean))
-			if len(got) != len(c.want) {
+			if got := replay(New(start), noisy(7, 1600, c.mean)); !slices.Equal(got, c.want) {
 				t.Fatalf("findings at hours %v, want %v", got, c.want)
-			}
-			for i := range got {
-				if got[i] != c.want[i] {
-					t.Fatalf("findings at hours %v, want %v", got, c.want)
-				}
 			}
 		})
 	}

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/vault/sdk/logical"
-
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
@@ -22,25 +20,19 @@ import (
 func (f *fixture) startRotation() *Job {
 	f.t.Helper()
 	job, err := f.bulk.StartRotation(f.t.Context(), "r", nil, lifecycle.RotateOverrides{}, keyring.Cause{Actor: "test", Reason: "why"})
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, err)
 	return job
 }
 
 func (f *fixture) run() {
 	f.t.Helper()
-	if err := f.bulk.Run(f.t.Context()); err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, f.bulk.Run(f.t.Context()))
 }
 
 func (f *fixture) rotation() *Job {
 	f.t.Helper()
 	job, err := f.bulk.Rotation(f.t.Context(), "r")
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, err)
 	return job
 }
 
@@ -66,9 +58,7 @@ func TestAJobHasAnIDOfItsOwn(t *testing.T) {
 func TestAJobWaitsForTheClock(t *testing.T) {
 	t.Parallel()
 	for _, overrides := range []lifecycle.RotateOverrides{{}, {Overlap: new(time.Duration)}} {
-		f := newFixture(t)
-		f.role(nil)
-		f.keys(5)
+		f := withKeys(t, 5)
 		if _, err := f.bulk.StartRotation(t.Context(), "r", nil, overrides, keyring.Cause{}); err != nil {
 			t.Fatal(err)
 		}
@@ -82,17 +72,13 @@ func TestAJobWaitsForTheClock(t *testing.T) {
 		}
 		f.clock.Jump(-48 * time.Hour)
 		f.run()
-		if n := f.rotated(5); n != 5 {
-			t.Errorf("after that %d keys are rotated", n)
-		}
+		f.allRotated(5)
 	}
 }
 
 func TestAJobThatWasRestartedGoesOn(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(50)
+	f := withKeys(t, 50)
 	job := f.startRotation()
 	f.faulty.Inject(storetest.Fault{At: 60, Rest: true})
 	if err := f.bulk.Run(t.Context()); !errors.Is(err, storetest.ErrInjected) {
@@ -151,9 +137,7 @@ func TestARescheduleThatIsStartedAgainBeginsAnew(t *testing.T) {
 	change := func() {
 		t.Helper()
 		defer f.store.LockRole("r")()
-		if err := f.bulk.StartReschedule(t.Context(), "r"); err != nil {
-			t.Fatal(err)
-		}
+		must(t, f.bulk.StartReschedule(t.Context(), "r"))
 		f.role(func(r *role.Role) { r.RotationPeriod, r.OverlapPeriod = period, time.Hour })
 	}
 	change()
@@ -182,9 +166,7 @@ func TestARescheduleThatIsStartedAgainBeginsAnew(t *testing.T) {
 
 func TestADroppedJobIsNotFinished(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(10)
+	f := withKeys(t, 10)
 	f.startRotation()
 	var once sync.Once
 	f.faulty.Before(func(op storetest.Op) {
@@ -206,9 +188,7 @@ func TestADroppedJobIsNotFinished(t *testing.T) {
 // while the worker does.
 func TestRunsDoNotShareAJob(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(30)
+	f := withKeys(t, 30)
 	f.startRotation()
 	var all sync.WaitGroup
 	for range 4 {
@@ -231,20 +211,14 @@ func TestRunsDoNotShareAJob(t *testing.T) {
 
 func TestADamagedJobDoesNotStopTheOthers(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(5)
+	f := withKeys(t, 5)
 	f.startRotation()
-	if err := f.memory.Put(t.Context(), &logical.StorageEntry{Key: "work/reschedule-other", Value: []byte("{")}); err != nil {
-		t.Fatal(err)
-	}
+	f.put("work/reschedule-other", "{")
 	f = f.restart()
 	if err := f.bulk.Run(t.Context()); err != nil || !strings.Contains(f.log.String(), "reschedule-other") {
 		t.Errorf("the run says %v, and the log %s", err, f.log)
 	}
-	if f.rotated(5) != 5 {
-		t.Errorf("%d of 5 keys are rotated", f.rotated(5))
-	}
+	f.allRotated(5)
 }
 
 // TestAnOlderReleaseLeavesSomeKeysAlone checks that an unfinished rotation of some keys is stored
@@ -252,13 +226,9 @@ func TestADamagedJobDoesNotStopTheOthers(t *testing.T) {
 // read the finished result.
 func TestAnOlderReleaseLeavesSomeKeysAlone(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(3)
+	f := withKeys(t, 3)
 	begun, err := f.bulk.StartRotation(t.Context(), "r", []string{f.key(1).ID}, lifecycle.RotateOverrides{}, keyring.Cause{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	kind := func(path string) string {
 		t.Helper()
 		entry, err := f.memory.Get(t.Context(), path)
@@ -266,9 +236,7 @@ func TestAnOlderReleaseLeavesSomeKeysAlone(t *testing.T) {
 			t.Fatalf("%s: %v, %v", path, entry, err)
 		}
 		var stored struct{ Kind string }
-		if err := entry.DecodeJSON(&stored); err != nil {
-			t.Fatal(err)
-		}
+		must(t, entry.DecodeJSON(&stored))
 		return stored.Kind
 	}
 	if got := kind("work/rotate-r"); got != "rotate-keys" {
@@ -294,9 +262,7 @@ func TestAnOlderReleaseLeavesSomeKeysAlone(t *testing.T) {
 func TestAJobOfANewerPlugin(t *testing.T) {
 	t.Parallel()
 	var job Job
-	if err := json.Unmarshal([]byte(`{"schema":1,"id":"a","kind":"reschedule","added":{"x":1}}`), &job); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal([]byte(`{"schema":1,"id":"a","kind":"reschedule","added":{"x":1}}`), &job))
 	if data, err := json.Marshal(job.copy()); err != nil || !strings.Contains(string(data), `"added":{"x":1}`) {
 		t.Errorf("the job is written as %s: %v", data, err)
 	}
@@ -318,26 +284,19 @@ func TestAJobOfANewerPlugin(t *testing.T) {
 // job cannot be read.
 func TestADamagedJobMakesRoom(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(5)
-	if err := f.memory.Put(t.Context(), &logical.StorageEntry{Key: "work/rotate-r", Value: []byte("{")}); err != nil {
-		t.Fatal(err)
-	}
+	f := withKeys(t, 5)
+	f.put("work/rotate-r", "{")
 	f = f.restart()
 	f.startRotation()
-	if err := f.bulk.Run(t.Context()); err != nil || f.rotated(5) != 5 {
-		t.Errorf("%d of 5 keys are rotated: %v", f.rotated(5), err)
-	}
+	f.run()
+	f.allRotated(5)
 }
 
 // TestAJobThatWasCutOffCountsWhatItDid checks that a job that is interrupted again and
 // again counts each key once.
 func TestAJobThatWasCutOffCountsWhatItDid(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(40)
+	f := withKeys(t, 40)
 	f.startRotation()
 	for range 60 {
 		f.faulty.Inject(storetest.Fault{At: 9, WritesOnly: true})
@@ -346,9 +305,7 @@ func TestAJobThatWasCutOffCountsWhatItDid(t *testing.T) {
 		}
 	}
 	f.faulty.Heal()
-	if err := f.bulk.Run(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	f.run()
 	if job := f.rotation(); job.Done != 40 || job.Skipped != 0 || f.rotated(40) != 40 {
 		t.Errorf("the job is %+v", job)
 	}

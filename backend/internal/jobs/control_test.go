@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
@@ -23,9 +22,7 @@ func TestAJobIsPausedWithinALargeShard(t *testing.T) {
 	f.role(nil)
 	for n, made := 0, 0; made < size; n++ {
 		if id := fmt.Sprintf("%012d", n); store.ShardOf(id) == 7 {
-			if _, err := f.keeper.Create(t.Context(), lifecycle.Spec{ID: id, Name: fmt.Sprint("k", made), Role: "r"}, keyring.Cause{}); err != nil {
-				t.Fatal(err)
-			}
+			f.create(lifecycle.Spec{ID: id, Name: fmt.Sprint("k", made), Role: "r"})
 			made++
 		}
 	}

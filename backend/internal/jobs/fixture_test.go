@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/evidence"
@@ -63,15 +64,22 @@ func newFixture(t *testing.T) *fixture {
 	return openFixture(t, storetest.NewMemory(), clock.NewManual(epoch))
 }
 
+// withKeys returns a fixture with n keys that rotate each hour.
+func withKeys(t *testing.T, n int) *fixture {
+	t.Helper()
+	f := newFixture(t)
+	f.role(nil)
+	f.keys(n)
+	return f
+}
+
 func openFixture(t *testing.T, memory *storetest.Memory, c *clock.Manual) *fixture {
 	t.Helper()
 	f := &fixture{t: t, memory: memory, faulty: storetest.NewFaulty(memory), clock: c, log: &lines{}}
 	f.count = storetest.NewCounting(f.faulty)
 	logger := hclog.New(&hclog.LoggerOptions{Level: hclog.Trace, Output: f.log})
 	s, err := store.Open(t.Context(), f.count, c, rand.Reader, true)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	f.store = s
 	tracker := usage.New(c.Now())
 	uses := usage.NewStore(tracker, s.UsagePages(), s.FirstUses(), c, logger)
@@ -108,19 +116,25 @@ func (f *fixture) role(change func(*role.Role)) {
 	if change != nil {
 		change(r)
 	}
-	if err := f.store.PutRole(f.t.Context(), r); err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, f.store.PutRole(f.t.Context(), r))
 }
 
 func (f *fixture) keys(n int) {
 	f.t.Helper()
 	for i := range n {
-		spec := lifecycle.Spec{Name: fmt.Sprintf("k%d", i), Role: "r"}
-		if _, err := f.keeper.Create(f.t.Context(), spec, keyring.Cause{Actor: "test"}); err != nil {
-			f.t.Fatal(err)
-		}
+		f.create(lifecycle.Spec{Name: fmt.Sprintf("k%d", i), Role: "r"})
 	}
+}
+
+func (f *fixture) create(spec lifecycle.Spec) {
+	f.t.Helper()
+	_, err := f.keeper.Create(f.t.Context(), spec, keyring.Cause{Actor: "test"})
+	must(f.t, err)
+}
+
+// put writes to storage behind the back of the store.
+func (f *fixture) put(path, value string) {
+	must(f.t, f.memory.Put(f.t.Context(), &logical.StorageEntry{Key: path, Value: []byte(value)}))
 }
 
 func (f *fixture) key(i int) *keyring.Key {
@@ -149,11 +163,24 @@ func (f *fixture) rotated(n int) int {
 	return count
 }
 
+func (f *fixture) allRotated(n int) {
+	f.t.Helper()
+	if got := f.rotated(n); got != n {
+		f.t.Errorf("%d of %d keys are rotated", got, n)
+	}
+}
+
 func (f *fixture) tick() Run {
 	f.t.Helper()
 	sum, err := f.ticker.Tick(f.t.Context())
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, err)
 	return sum
+}
+
+// must ends the test if there is an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

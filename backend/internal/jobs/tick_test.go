@@ -9,10 +9,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
@@ -22,9 +21,7 @@ import (
 
 func TestATickDoesWhatIsDueAndNoMore(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(20)
+	f := withKeys(t, 20)
 	f.clock.Advance(59 * time.Minute)
 	f.count.Reset()
 	if sum := f.tick(); sum.Keys != 0 || f.count.Total().All() != 0 {
@@ -63,15 +60,14 @@ func TestAnIdleHourCostsOneRead(t *testing.T) {
 
 func TestAFewKeysAreWorkedOnAtATime(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(40)
+	f := withKeys(t, 40)
 	f.clock.Advance(62 * time.Minute)
 	// Keys may share a lock, so not all eight need to get here at the same time.
 	const some = parallel / 2
 	var mu sync.Mutex
 	busy, most := 0, 0
 	met := make(chan struct{})
+	meet := sync.OnceFunc(func() { close(met) })
 	f.faulty.Before(func(op storetest.Op) {
 		if op.Kind != storetest.Put || !strings.HasPrefix(op.Path, "key/") {
 			return
@@ -79,12 +75,8 @@ func TestAFewKeysAreWorkedOnAtATime(t *testing.T) {
 		mu.Lock()
 		busy++
 		most = max(most, busy)
-		if busy == some && most == some {
-			select {
-			case <-met:
-			default:
-				close(met)
-			}
+		if busy == some {
+			meet()
 		}
 		mu.Unlock()
 		<-met
@@ -100,46 +92,34 @@ func TestAFewKeysAreWorkedOnAtATime(t *testing.T) {
 
 func TestTicksDoNotOverlap(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(10)
+	f := withKeys(t, 10)
 	f.clock.Advance(62 * time.Minute)
 	var all sync.WaitGroup
-	var mu sync.Mutex
-	total := 0
+	var total atomic.Int64
 	for range 8 {
 		all.Go(func() {
 			sum, err := f.ticker.Sweep(t.Context())
 			if err != nil {
 				t.Error(err)
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			total += sum.Keys
+			total.Add(int64(sum.Keys))
 		})
 	}
 	all.Wait()
-	if total != 10 || f.rotated(10) != 10 {
-		t.Errorf("ticks at the same time changed %d keys, and %d are rotated", total, f.rotated(10))
+	if total.Load() != 10 || f.rotated(10) != 10 {
+		t.Errorf("ticks at the same time changed %d keys, and %d are rotated", total.Load(), f.rotated(10))
 	}
 }
 
 func TestATickStopsWithItsContextAndLosesNothing(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(30)
+	f := withKeys(t, 30)
 	f.clock.Advance(62 * time.Minute)
 	ctx, cancel := context.WithCancel(t.Context())
-	puts := 0
-	var mu sync.Mutex
+	var puts atomic.Int32
 	f.faulty.After(func(op storetest.Op) {
-		mu.Lock()
-		defer mu.Unlock()
-		if op.Kind == storetest.Put && strings.HasPrefix(op.Path, "key/") {
-			if puts++; puts == 5 {
-				cancel()
-			}
+		if op.Kind == storetest.Put && strings.HasPrefix(op.Path, "key/") && puts.Add(1) == 5 {
+			cancel()
 		}
 	})
 	if _, err := f.ticker.Tick(ctx); !errors.Is(err, context.Canceled) {
@@ -150,9 +130,7 @@ func TestATickStopsWithItsContextAndLosesNothing(t *testing.T) {
 		t.Errorf("%d keys were rotated by a tick that was ended after 5", n)
 	}
 	f.tick()
-	if n := f.rotated(30); n != 30 {
-		t.Errorf("after the next tick %d keys are rotated", n)
-	}
+	f.allRotated(30)
 }
 
 // TestLeapsOfTheClock checks jumps of exactly the limit, and of a millisecond more. However many
@@ -193,9 +171,7 @@ func TestLeapsOfTheClock(t *testing.T) {
 // that no key is left out afterwards.
 func TestALeapDuringATickStopsIt(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(40)
+	f := withKeys(t, 40)
 	f.clock.Advance(62 * time.Minute)
 	var once sync.Once
 	f.faulty.After(func(op storetest.Op) {
@@ -211,9 +187,7 @@ func TestALeapDuringATickStopsIt(t *testing.T) {
 	}
 	f.clock.Jump(-48 * time.Hour)
 	f.tick()
-	if n := f.rotated(40); n != 40 {
-		t.Errorf("after the next tick %d keys are rotated", n)
-	}
+	f.allRotated(40)
 }
 
 // TestAChangeDuringATickDelaysNoRotation checks that a key rotates although something else, such as a
@@ -222,9 +196,7 @@ func TestALeapDuringATickStopsIt(t *testing.T) {
 func TestAChangeDuringATickDelaysNoRotation(t *testing.T) {
 	t.Parallel()
 	for _, later := range []time.Duration{0, time.Minute} {
-		f := newFixture(t)
-		f.role(nil)
-		f.keys(1)
+		f := withKeys(t, 1)
 		id := f.key(0).ID
 		changes := 0
 		f.faulty.After(func(op storetest.Op) {
@@ -254,9 +226,7 @@ func TestAChangeDuringATickDelaysNoRotation(t *testing.T) {
 
 func TestALongPauseIsNoLeap(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(1)
+	f := withKeys(t, 1)
 	f.clock.Advance(40 * 24 * time.Hour)
 	f.tick()
 }
@@ -265,13 +235,9 @@ func TestALongPauseIsNoLeap(t *testing.T) {
 // tried.
 func TestADamagedKeyIsLookedAtAgainInAnHour(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(3)
+	f := withKeys(t, 3)
 	id := f.key(1).ID
-	if err := f.memory.Put(t.Context(), &logical.StorageEntry{Key: "key/" + id, Value: []byte("{")}); err != nil {
-		t.Fatal(err)
-	}
+	f.put("key/"+id, "{")
 	f = f.restart()
 	seen := 0
 	for range 200 {
@@ -292,14 +258,10 @@ func TestADamagedKeyIsLookedAtAgainInAnHour(t *testing.T) {
 
 func TestAnEntryOfAKeyThatIsGoneIsRemoved(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(1)
+	f := withKeys(t, 1)
 	filed := f.memory.Paths("due/")[0]
 	stray := filed[:strings.LastIndexByte(filed, '/')+1] + "aaaaaaaaaaaa"
-	if err := f.memory.Put(t.Context(), &logical.StorageEntry{Key: stray, Value: []byte{}}); err != nil {
-		t.Fatal(err)
-	}
+	f.put(stray, "")
 	f.clock.Advance(62 * time.Minute)
 	if sum := f.tick(); sum.Keys != 1 || sum.Damaged != 0 {
 		t.Errorf("the tick says %+v", sum)
@@ -323,18 +285,14 @@ func (f *fixture) failing(ids ...string) {
 func TestKeysThatCannotBeWrittenDoNotStopTheOthers(t *testing.T) {
 	t.Parallel()
 	for _, bad := range []int{1, 3 * maxRow} {
-		f := newFixture(t)
-		f.role(nil)
-		f.keys(bad)
+		f := withKeys(t, bad)
 		var ids []string
 		for i := range bad {
 			ids = append(ids, f.key(i).ID)
 		}
 		f.clock.Advance(2 * time.Minute)
 		for i := range 5 {
-			if _, err := f.keeper.Create(t.Context(), lifecycle.Spec{Name: fmt.Sprintf("good%d", i), Role: "r"}, keyring.Cause{}); err != nil {
-				t.Fatal(err)
-			}
+			f.create(lifecycle.Spec{Name: fmt.Sprintf("good%d", i), Role: "r"})
 		}
 		f.failing(ids...)
 		f.clock.Advance(63 * time.Minute)
@@ -377,9 +335,7 @@ func TestKeysThatCannotBeWrittenDoNotStopTheOthers(t *testing.T) {
 // that the first tick after that does everything that is due.
 func TestStorageThatIsDownIsLeftAlone(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	f.keys(300)
+	f := withKeys(t, 300)
 	f.clock.Advance(62 * time.Minute)
 	f.faulty.Inject(storetest.Fault{At: 1, Rest: true, WritesOnly: true})
 	for range 50 {

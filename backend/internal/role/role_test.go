@@ -20,9 +20,7 @@ const day = 24 * time.Hour
 func TestDefaults(t *testing.T) {
 	t.Parallel()
 	r := role.New("partners")
-	if err := r.Validate(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Validate())
 	want := &role.Role{
 		Schema: 1, Name: "partners", Prefix: "key", SecretLength: 32, OverlapPeriod: day, MaxOverlapPeriod: 30 * day,
 		DrainQuietPeriod: time.Hour, MaxAcceptedVersions: 3, MaxVersions: 10, RollbackWindow: day, Retrievable: true,
@@ -164,22 +162,16 @@ func full() *role.Role {
 func encode(t *testing.T, r *role.Role) string {
 	t.Helper()
 	data, err := json.Marshal(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return string(data)
 }
 
 func TestStoredFormSurvivesARoundTrip(t *testing.T) {
 	t.Parallel()
 	for _, r := range []*role.Role{role.New("a"), full()} {
-		if err := r.Validate(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Validate())
 		var back role.Role
-		if err := json.Unmarshal([]byte(encode(t, r)), &back); err != nil {
-			t.Fatal(err)
-		}
+		must(t, json.Unmarshal([]byte(encode(t, r)), &back))
 		if !reflect.DeepEqual(&back, r) {
 			t.Errorf("wrote %+v\nread  %+v", r, &back)
 		}
@@ -190,9 +182,7 @@ func TestUnknownFieldsAreKept(t *testing.T) {
 	t.Parallel()
 	text := strings.Replace(encode(t, full()), `{`, `{"key_type":{"hmac":[1,2]},`, 1)
 	var r role.Role
-	if err := json.Unmarshal([]byte(text), &r); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal([]byte(text), &r))
 	c := r.Clone()
 	c.RotationPeriod = 60 * day
 	if got := encode(t, c); strings.Count(got, `"key_type":{"hmac":[1,2]}`) != 1 {
@@ -246,4 +236,12 @@ func TestARoleRemembersWhatClientsWereTold(t *testing.T) {
 		t.Errorf("a longer overlap is remembered until %s", same.PreviousRefreshUntil)
 	}
 	told(change(short, time.Minute, func(r *role.Role) { r.OverlapPeriod = 30 * time.Hour }), 2*time.Minute, time.Hour)
+}
+
+// must ends the test if there is an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

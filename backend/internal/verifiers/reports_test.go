@@ -20,6 +20,15 @@ func from(id, boot string) verifiers.Run {
 	return verifiers.Run{ID: verifiers.ParseID(id), Boot: boot}
 }
 
+func encode(t *testing.T, r *verifiers.Reports) []byte {
+	t.Helper()
+	data, err := r.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
 func TestAReportCountsOnceAndInAnyOrder(t *testing.T) {
 	t.Parallel()
 	r := verifiers.NewReports(nil, start)
@@ -34,11 +43,7 @@ func TestAReportCountsOnceAndInAnyOrder(t *testing.T) {
 		if got := r.Accept(from("v", c.boot), c.sequence, start, start, func() {}); got != c.fresh {
 			t.Errorf("report %d, %s %d: fresh is %v", i, c.boot, c.sequence, got)
 		}
-		data, err := r.Encode()
-		if err != nil {
-			t.Fatal(err)
-		}
-		r = verifiers.NewReports(data, start) // a restart loses nothing
+		r = verifiers.NewReports(encode(t, r), start) // a restart loses nothing
 	}
 }
 
@@ -77,10 +82,7 @@ func TestWhatCannotBeCountedIsLost(t *testing.T) {
 	r.Accept(from("v", "a"), 2, time.Time{}, at(4*time.Minute), func() {})
 	r.Lose(at(-time.Hour))
 	r.Accept(from("new", "a"), 1, at(4*time.Minute), at(4*time.Minute), func() {})
-	data, err := r.Encode()
-	if err != nil {
-		t.Fatal(err)
-	}
+	data := encode(t, r)
 	for _, r := range []*verifiers.Reports{r, verifiers.NewReports(data, at(5*time.Minute))} {
 		if through, from, _ := r.Known(start, at(5*time.Minute)); !through.Equal(at(3*time.Minute)) || !from.Equal(at(4*time.Minute)) {
 			t.Errorf("known through %s from %s, want %s from %s", through, from, at(3*time.Minute), at(4*time.Minute))
@@ -120,10 +122,7 @@ func TestAStartThatIsForgottenStillCounts(t *testing.T) {
 			for i := range 1000 {
 				r.Heard(from(fmt.Sprintf("c|%s%d", strings.Repeat("v", length), i), "b"), 10*time.Minute, at(2*time.Minute))
 			}
-			data, err := r.Encode()
-			if err != nil {
-				t.Fatal(err)
-			}
+			data := encode(t, r)
 			for _, r := range []*verifiers.Reports{r, verifiers.NewReports(data, at(2*time.Minute))} {
 				for _, v := range r.Verifiers(at(3 * time.Minute)) { // the others have reported
 					if v.Name == "edge" {
@@ -187,10 +186,7 @@ func TestWhatIsStillToComeIsNotReported(t *testing.T) {
 	t.Parallel()
 	r := verifiers.NewReports(nil, start)
 	r.Accept(from("c|edge", "a"), 1, at(time.Hour), at(time.Hour), func() {})
-	stored, err := r.Encode()
-	if err != nil {
-		t.Fatal(err)
-	}
+	stored := encode(t, r)
 	for what, r := range map[string]*verifiers.Reports{"the same process": r, "after a start": verifiers.NewReports(stored, at(10*time.Minute))} {
 		if through, _, why := r.Known(start, at(20*time.Minute)); !through.IsZero() || !strings.Contains(why, "clock went back") {
 			t.Errorf("%s: once the clock went back, use is known through %s: %q", what, through, why)
@@ -303,11 +299,7 @@ func TestAStartCountsUntilItSignsOffOrItsTimeIsOver(t *testing.T) {
 					t.Errorf("after %d minutes, the verifiers are %+v", minute, r.Verifiers(now))
 				}
 				if minute == 5 { // a restart of the plugin changes nothing
-					data, err := r.Encode()
-					if err != nil {
-						t.Fatal(err)
-					}
-					r = verifiers.NewReports(data, now)
+					r = verifiers.NewReports(encode(t, r), now)
 				}
 			}
 			if _, from, _ := r.Known(start, at(20*time.Minute)); tc.from == 0 && !from.IsZero() || tc.from > 0 && !from.Equal(at(tc.from)) {
@@ -374,9 +366,7 @@ func TestNoCallerMakesItForgetTheVerifiersOfOthers(t *testing.T) {
 			for i := range 3000 {
 				r.Heard(from(fmt.Sprintf("stranger|%s%d", strings.Repeat("v", length), i), "b"), 0, at(2*time.Minute))
 			}
-			if _, err := r.Encode(); err != nil {
-				t.Fatal(err)
-			}
+			encode(t, r)
 			for _, name := range []string{"a|edge", "b|edge"} {
 				if r.Accept(from(name, "a"), 1, at(time.Minute), at(time.Minute), func() {}) {
 					t.Errorf("%s is forgotten", name)
@@ -448,10 +438,7 @@ func TestHearingOfAVerifierIsStoredNowAndThen(t *testing.T) {
 		if second%60 != 59 {
 			continue
 		}
-		data, err := r.Encode()
-		if err != nil {
-			t.Fatal(err)
-		}
+		data := encode(t, r)
 		if data != nil {
 			writes++
 			stored = data

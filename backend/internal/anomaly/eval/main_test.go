@@ -4,10 +4,8 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -15,11 +13,11 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/anomaly"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
@@ -34,18 +32,14 @@ func TestThePageHasTheReportOfTheCommand(t *testing.T) {
 	const begin, end = "<!-- report: begin -->\n", "<!-- report: end -->"
 	const page = "README.md"
 	b, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	before, rest, ok := strings.Cut(string(b), begin)
 	stated, after, ok2 := strings.Cut(rest, end)
 	if !ok || !ok2 {
 		t.Fatalf("%s has no %q and %q", page, begin, end)
 	}
 	var printed strings.Builder
-	if err := report(&printed, defaults); err != nil {
-		t.Fatal(err)
-	}
+	must(t, report(&printed, defaults))
 	want := "\n" + printed.String() + "\n"
 	if stated == want {
 		return
@@ -53,9 +47,7 @@ func TestThePageHasTheReportOfTheCommand(t *testing.T) {
 	if !*rewrite {
 		t.Fatalf("%s states\n%s\nbut the command prints\n%s", page, stated, want)
 	}
-	if err := os.WriteFile(page, []byte(before+begin+want+end+after), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(page, []byte(before+begin+want+end+after), 0o600))
 }
 
 // TestTheSameSeedIsTheSameReport checks that the report depends on the seed alone.
@@ -63,9 +55,7 @@ func TestTheSameSeedIsTheSameReport(t *testing.T) {
 	t.Parallel()
 	var reports [3]strings.Builder
 	for i, seed := range []uint64{7, 7, 8} {
-		if err := report(&reports[i], config{firstSeed: seed, seeds: 1, keys: 1}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, report(&reports[i], config{firstSeed: seed, seeds: 1, keys: 1}))
 	}
 	if reports[0].String() != reports[1].String() {
 		t.Fatalf("one seed, two reports:\n%s\n%s", reports[0].String(), reports[1].String())
@@ -92,7 +82,7 @@ func TestTheReportIsOfWhatTheEngineHandsOver(t *testing.T) {
 			continue
 		}
 		k := newKey(11, i, c)
-		play(k, c, &both{t: t, Sheet: usage.NewSheet(monday), book: newBook(t, memory{}, monday), judged: &judged}, true)
+		play(k, c, &both{t: t, Sheet: usage.NewSheet(monday), book: newBook(t, storetest.NewMemory(), monday), judged: &judged}, true)
 	}
 	if judged < 3000 {
 		t.Errorf("only %d hours were judged", judged)
@@ -150,7 +140,7 @@ func (b *both) Hour(now time.Time, f func(keyID string, before []uint64, end tim
 // book is a process that counts the uses of a key.
 type book struct {
 	t       *testing.T
-	pages   memory
+	pages   *storetest.Memory
 	clock   *clock.Manual
 	tracker *usage.Tracker
 	book    *usage.Store
@@ -158,10 +148,10 @@ type book struct {
 	judged, seen string
 }
 
-func newBook(t *testing.T, pages memory, since time.Time) *book {
+func newBook(t *testing.T, pages *storetest.Memory, since time.Time) *book {
 	t.Helper()
 	b := &book{t: t, pages: pages, clock: clock.NewManual(since), tracker: usage.New(since)}
-	b.book = usage.NewStore(b.tracker, store.NewFolder(pages, ""), store.NewFolder(memory{}, ""), b.clock, hclog.NewNullLogger())
+	b.book = usage.NewStore(b.tracker, store.NewFolder(pages, ""), store.NewFolder(storetest.NewMemory(), ""), b.clock, hclog.NewNullLogger())
 	b.book.Search = b
 	return b
 }
@@ -183,32 +173,13 @@ func (b *book) flush(now time.Time) {
 	if b.book.Idle() {
 		return
 	}
-	if err := b.book.Flush(b.t.Context(), now, 168*time.Hour); err != nil {
-		b.t.Fatal(err)
+	must(b.t, b.book.Flush(b.t.Context(), now, 168*time.Hour))
+}
+
+// must ends the test if there is an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
-}
-
-// memory is a storage that has only pages.
-type memory map[string][]byte
-
-func (m memory) Get(_ context.Context, name string) (*logical.StorageEntry, error) {
-	data, ok := m[name]
-	if !ok {
-		return nil, nil
-	}
-	return &logical.StorageEntry{Key: name, Value: data}, nil
-}
-
-func (m memory) Put(_ context.Context, entry *logical.StorageEntry) error {
-	m[entry.Key] = slices.Clone(entry.Value)
-	return nil
-}
-
-func (m memory) Delete(_ context.Context, name string) error {
-	delete(m, name)
-	return nil
-}
-
-func (m memory) List(context.Context, string) ([]string, error) {
-	return slices.Collect(maps.Keys(m)), nil
 }
