@@ -31,8 +31,7 @@ func TestALeakByNameEndsWhatCouldBeRestored(t *testing.T) {
 	} {
 		for _, mode := range []object{{"mode": "replace"}, {"mode": "end"}, {"mode": "rotate", "overlap_period": "1m"}} {
 			t.Run(name+" "+text(t, mode["mode"]), func(t *testing.T) {
-				m := newMount(t)
-				m.role(object{"overlap_period": "1h", "rollback_window": "2h"})
+				m := mountWithRole(t, object{"overlap_period": "1h", "rollback_window": "2h"})
 				v1, v2 := m.key("acme", nil), m.rotate("acme", nil)
 				m.clock.Advance(2 * time.Hour)
 				v3 := m.rotate("acme", nil)
@@ -53,8 +52,7 @@ func TestALeakByNameEndsWhatCouldBeRestored(t *testing.T) {
 
 func TestASuspectStaysOneIfItIsRevokedBeforeTheDecision(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	v1, v2 := m.key("acme", nil), m.rotate("acme", nil)
 	m.clock.Advance(2 * time.Hour)
 	m.write("incidents/log", object{"keys": "acme", "mode": "decide"})
@@ -65,9 +63,7 @@ func TestASuspectStaysOneIfItIsRevokedBeforeTheDecision(t *testing.T) {
 
 func TestASuspectVersionIsNotPromoted(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, nil)
 	m.write("incidents/log", object{"mode": "decide", "tokens": m.rotate("acme", object{"activation_delay": "1h"})})
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, "promote/acme", nil, "version 2", "incident log", "cannot be promoted")
 }
@@ -87,9 +83,7 @@ func TestALinkEndsWithTheLeakedActiveVersion(t *testing.T) {
 		"an older version leaked": {"revoke/acme", object{"version": 1, "compromised": true}, true},
 		"an undecided incident":   {"incidents/log", object{"keys": "acme", "mode": "decide"}, true},
 	} {
-		m := newMount(t)
-		m.role(nil)
-		m.key("acme", nil)
+		m, _ := mountWithAcme(t, nil)
 		m.rotate("acme", nil)
 		code := m.handOver("acme", nil)
 		m.write(tt.path, tt.data)
@@ -107,10 +101,8 @@ func TestAReportEndsWhatAnIncidentStillAccepts(t *testing.T) {
 		code      string
 		incidents int
 	}{"revoke": {"COMPROMISED", 2}, "rotate": {"COMPROMISED", 2}, "alert": {"VALID", 1}} {
-		m := newMount(t)
+		m, leaked := mountWithAcme(t, object{"leak_response": response})
 		m.write("config", object{"report_leak": true})
-		m.role(object{"leak_response": response})
-		leaked := m.key("acme", nil)
 		m.write("incidents/log", object{"tokens": leaked, "mode": "rotate", "overlap_period": "20h"})
 		link := m.handOver("acme", nil)
 		m.reportNow(leaked)
@@ -132,10 +124,8 @@ func TestAReportEndsWhatAnIncidentStillAccepts(t *testing.T) {
 // the overlap of an incident.
 func TestAReportFollowsTheExchange(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
+	m, v1 := mountWithHolder(t, object{"leak_response": "revoke"})
 	m.write("config", object{"report_leak": true})
-	m.selfRole(object{"leak_response": "revoke"})
-	v1 := m.key("acme", nil)
 	v2 := text(t, m.exchange(v1)[fieldAPIKey])
 	m.write("incidents/log", object{"tokens": v1, "mode": "rotate", "overlap_period": "1h"})
 	m.write("revoke/acme", object{"version": 1})
@@ -147,8 +137,7 @@ func TestAReportFollowsTheExchange(t *testing.T) {
 func TestADeletedSuspectIsNotImportedAgain(t *testing.T) {
 	t.Parallel()
 	const primary, secondary = "legacy-0123456789-primary", "legacy-0123456789-secondary"
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.key("acme", object{fieldImportKey: primary, fieldImportPrevious: []any{secondary}})
 	m.write("incidents/log", object{"tokens": primary, "mode": "decide"})
 	m.remove("keys/acme")
@@ -159,9 +148,7 @@ func TestADeletedSuspectIsNotImportedAgain(t *testing.T) {
 
 func TestNamesOfKeysCanBeQuotedEverywhere(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, nil)
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, "incidents/wide", object{"keys": "\ufffd\ufffda\x00c\x00m\x00e\x00", "mode": "end"}, "UTF-16")
 	m.write("incidents/log", object{"keys": `"acme"`, "mode": "replace"})
 	m.write("incidents/log", object{"keys": `"acme"`, "action": "note"})
@@ -172,9 +159,7 @@ func TestNamesOfKeysCanBeQuotedEverywhere(t *testing.T) {
 // leaked version that was exchanged.
 func TestAnIncidentShowsWhatItReaches(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.selfRole(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithHolder(t, nil)
 	m.use(text(t, m.exchange(v1)[fieldAPIKey]), "eu")
 	m.pass(2 * time.Hour)
 	shown := func(rows any) string {
@@ -195,8 +180,7 @@ func TestAnIncidentShowsWhatItReaches(t *testing.T) {
 func TestAnImportedKeyIsNamedByItsDigest(t *testing.T) {
 	t.Parallel()
 	const primary, secondary = "legacy-0123456789-primary", "legacy-0123456789-secondary"
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	ask := object{"sha256": token.Sum("no key of this mount").Hex() + "\n" + token.Sum(primary).Hex(), "mode": "replace"}
 	dry := join2(ask, object{"dry_run": true})
 	if a := m.write("incidents/log", dry); toJSON([]any{a["sha256_found"], a["has_imports"]}) != "[[],false]" {

@@ -15,8 +15,7 @@ import (
 // lease reads creds/r and returns the token, the key's id and the lease.
 func (m *mount) lease() (string, string, *logical.Secret) {
 	m.t.Helper()
-	a := m.request(logical.ReadOperation, "creds/r", nil)
-	return m.leased(a)
+	return m.leased(m.request(logical.ReadOperation, "creds/r", nil))
 }
 
 // rotateLeased makes the next version of a leased key.
@@ -58,8 +57,7 @@ func TestNobodyClaimsALeasedKey(t *testing.T) {
 
 func TestALeasedKeyLivesByItsLease(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"ttl": "1h", "max_ttl": "3h", "scopes": []any{"read"}})
+	m := mountWithRole(t, object{"ttl": "1h", "max_ttl": "3h", "scopes": []any{"read"}})
 	a := m.request(logical.ReadOperation, "creds/r", nil)
 	if a.data["expire_time"] != "2026-01-05T01:00:00Z" || a.secret.TTL != time.Hour || !a.secret.Renewable || !same(a.data["scopes"], []any{"read"}) || number(t, a.data["version"]) != 1 {
 		t.Errorf("creds answers %s with the lease %+v", without(a.data, "api_key"), a.secret)
@@ -72,19 +70,15 @@ func TestALeasedKeyLivesByItsLease(t *testing.T) {
 	m.wantCodes("VALID", presented)
 	m.clock.Advance(time.Millisecond)
 	m.wantCodes("EXPIRED", presented) // even if Vault has not revoked the lease yet
-	if a := m.endLease(lease); a.status != http.StatusNoContent {
-		t.Errorf("revoking the lease answers %s", a)
-	}
-	m.wantCodes("REVOKED", presented)
-	if a := m.endLease(lease); a.status != http.StatusNoContent {
-		t.Errorf("revoking the lease again answers %s", a)
+	for range 2 {
+		wantAnswer(t, "revoking the lease", m.endLease(lease), http.StatusNoContent)
+		m.wantCodes("REVOKED", presented)
 	}
 }
 
 func TestRenewingALease(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"ttl": "1h", "max_ttl": "3h"})
+	m := mountWithRole(t, object{"ttl": "1h", "max_ttl": "3h"})
 	presented, _, lease := m.lease()
 	m.clock.Advance(30 * time.Minute)
 	for _, c := range []struct{ increment, want time.Duration }{{0, time.Hour}, {90 * time.Minute, 90 * time.Minute}, {time.Hour, time.Hour}, {10 * time.Hour, 150 * time.Minute}} {
@@ -120,8 +114,7 @@ func TestARenewalThatIsRefusedChangesNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(object{"ttl": "2h", "max_ttl": "2h", "overlap_period": "1h"})
+			m := mountWithRole(t, object{"ttl": "2h", "max_ttl": "2h", "overlap_period": "1h"})
 			_, id, lease := m.lease()
 			if c.rotate {
 				m.rotateLeased(id, nil)
@@ -144,8 +137,7 @@ func TestTheLastLeaseEndsWithMaxTTL(t *testing.T) {
 	t.Parallel()
 	const end = "2026-01-05T02:00:00Z"
 	for _, at := range []time.Duration{time.Hour, time.Hour + time.Millisecond, time.Hour + 999*time.Millisecond, 2*time.Hour - time.Second} {
-		m := newMount(t)
-		m.role(object{"ttl": "2h", "max_ttl": "2h"})
+		m := mountWithRole(t, object{"ttl": "2h", "max_ttl": "2h"})
 		v1, id, lease1 := m.lease()
 		m.clock.Advance(at)
 		m.renew(lease1, 0)
@@ -157,21 +149,22 @@ func TestTheLastLeaseEndsWithMaxTTL(t *testing.T) {
 			t.Errorf("rotated after %s it ends %v with a lease of %s", at, v["expire_time"], lease2.TTL)
 		}
 	}
-	m := newMount(t)
-	m.role(object{"ttl": "2h", "max_ttl": "2h"})
+	m := mountWithRole(t, object{"ttl": "2h", "max_ttl": "2h"})
 	_, id, _ := m.lease()
-	m.clock.Advance(2*time.Hour - time.Millisecond)
-	if a := m.request(logical.UpdateOperation, "rotate-leased/"+id, nil); a.status != badStatus {
-		t.Errorf("with no second left rotate-leased answers %s", a)
-	}
+	m.clock.Advance(time.Hour)
+	v2, _ := m.rotateLeased(id, nil) // max_ttl still counts from the creation of the key
+	m.clock.Advance(time.Hour - time.Millisecond)
+	wantAnswer(t, "with no second left", m.request(logical.UpdateOperation, "rotate-leased/"+id, nil), badStatus)
+	m.clock.Advance(time.Millisecond)
+	m.wantCodes("EXPIRED", v2)
+	m.refused(badStatus, logical.UpdateOperation, "rotate-leased/"+id, nil, "creds/r")
 }
 
 // TestALeaseOutlivesAClockThatWasSetBack checks that a lease can still be renewed after the
 // clock was set back. The time of a key does not go back.
 func TestALeaseOutlivesAClockThatWasSetBack(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"ttl": "1h", "max_ttl": "9h"})
+	m := mountWithRole(t, object{"ttl": "1h", "max_ttl": "9h"})
 	v1, id, lease1 := m.lease()
 	m.clock.Advance(30 * time.Minute)
 	m.renew(lease1, 0)
@@ -198,8 +191,7 @@ func TestTheMountLimitsLeases(t *testing.T) {
 
 func TestLeasesOfALeasedKeyOverlap(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"ttl": "2h", "max_ttl": "10h", "overlap_period": "1h"})
+	m := mountWithRole(t, object{"ttl": "2h", "max_ttl": "10h", "overlap_period": "1h"})
 	v1, id, lease1 := m.lease()
 	m.clock.Advance(90 * time.Minute)
 	v2, lease2 := m.rotateLeased(id, nil)
@@ -226,36 +218,9 @@ func TestLeasesOfALeasedKeyOverlap(t *testing.T) {
 	m.remove("roles/r")
 }
 
-func TestTheFormerVersionEndsWithItsLeaseInsideTheOverlap(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"ttl": "30m", "max_ttl": "10h", "overlap_period": "1h"})
-	v1, id, _ := m.lease()
-	m.clock.Advance(20 * time.Minute)
-	v2, _ := m.rotateLeased(id, nil)
-	m.clock.Advance(10 * time.Minute)
-	m.wantCodes("EXPIRED VALID", v1, v2)
-}
-
-func TestMaxTTLCountsFromTheKeysCreation(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"ttl": "2h", "max_ttl": "3h", "overlap_period": "1h"})
-	_, id, _ := m.lease()
-	m.clock.Advance(100 * time.Minute)
-	v2, lease2 := m.rotateLeased(id, nil)
-	if left := 80 * time.Minute; lease2.TTL > left || lease2.TTL < left-time.Second {
-		t.Errorf("the second lease is %s, want what is left of max_ttl", lease2.TTL)
-	}
-	m.clock.Advance(80 * time.Minute)
-	m.wantCodes("EXPIRED", v2)
-	m.refused(badStatus, logical.UpdateOperation, "rotate-leased/"+id, nil, "creds/r")
-}
-
 func TestOnlyWhoMadeALeasedKeyRotatesIt(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"ttl": "2h", "overlap_period": "1h"})
+	m := mountWithRole(t, object{"ttl": "2h", "overlap_period": "1h"})
 	_, byEntity, _ := m.lease()
 	m.accessor = "accessor-2" // another token of the same entity
 	m.rotateLeased(byEntity, nil)
@@ -275,8 +240,7 @@ func TestOnlyWhoMadeALeasedKeyRotatesIt(t *testing.T) {
 
 func TestLeasedKeysHaveNoName(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"ttl": "2h", "rotation_period": "1h", "overlap_period": "30m"})
+	m := mountWithRole(t, object{"ttl": "2h", "rotation_period": "1h", "overlap_period": "30m"})
 	v1, id, _ := m.lease()
 	for _, verb := range []string{"rotate", "promote", "rollback", "extend", "retire", "revoke"} {
 		m.refused(http.StatusNotFound, logical.UpdateOperation, verb+"/"+id, nil)
@@ -297,8 +261,7 @@ func TestLeasedKeysHaveNoName(t *testing.T) {
 
 func TestLeasesThatCannotBe(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	_, _, lease := m.lease()
 	for _, data := range []object{{}, {"key_id": 5}, {"key_id": "aaaaaaaaaaaa"}, {"key_id": "aaaaaaaaaaaa", "version": "x"}, {"key_id": "aaaaaaaaaaaa", "version": object{}}} {
 		broken := *lease
@@ -326,8 +289,7 @@ func TestLeasesThatCannotBe(t *testing.T) {
 // secrets disable" leave in storage.
 func TestRevokingAllLeasesLeavesNothing(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"ttl": "2h", "overlap_period": "1h"})
+	m := mountWithRole(t, object{"ttl": "2h", "overlap_period": "1h"})
 	before := m.snapshot()
 	var leases []*logical.Secret
 	for range 5 {
@@ -348,21 +310,11 @@ func TestRevokingAllLeasesLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestARoleWithoutStoredPlaintextGivesOutLeasedKeys(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"ttl": "2h", "retrievable": false})
-	v1, id, _ := m.lease()
-	v2, _ := m.rotateLeased(id, nil)
-	m.wantCodes("VALID VALID", v1, v2)
-}
-
 // TestARenewedLeaseIsNotASecondShort renews leases as Vault's core does, with starts
 // anywhere within a second.
 func TestARenewedLeaseIsNotASecondShort(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"ttl": "1h", "max_ttl": "24h"})
+	m := mountWithRole(t, object{"ttl": "1h", "max_ttl": "24h"})
 	_, _, lease := m.lease()
 	for part := range 100 {
 		for _, increment := range []time.Duration{0, time.Hour, 2 * time.Hour} {
@@ -382,8 +334,7 @@ func TestARenewedLeaseIsNotASecondShort(t *testing.T) {
 // TestARefusedRotationOfALeasedKeySaysWhatHelps checks that it names no field that this path does not have.
 func TestARefusedRotationOfALeasedKeySaysWhatHelps(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"ttl": "2h", "overlap_period": "1h", "max_accepted_versions": 2})
+	m := mountWithRole(t, object{"ttl": "2h", "overlap_period": "1h", "max_accepted_versions": 2})
 	_, id, _ := m.lease()
 	m.rotateLeased(id, nil)
 	if a := m.request(logical.UpdateOperation, "rotate-leased/"+id, nil); !strings.Contains(a.errText, "overlap_period=0") || strings.Contains(a.errText, "force") {

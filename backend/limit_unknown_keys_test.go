@@ -3,12 +3,12 @@
 package backend
 
 import (
+	"cmp"
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"testing"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
@@ -16,28 +16,14 @@ import (
 func codesOf(t *testing.T, m *mount, keys []string) map[string]int {
 	t.Helper()
 	counts := map[string]int{}
-	for len(keys) > 0 {
-		n := min(len(keys), maxItems)
-		items := make([]any, n)
-		for i, k := range keys[:n] {
-			items[i] = object{"api_key": k}
+	for batch := range slices.Chunk(keys, maxItems) {
+		var items []any
+		for _, k := range batch {
+			items = append(items, object{"api_key": k})
 		}
-		results, ok := m.write("verify", object{"batch_input": items})["batch_results"].([]any)
-		if !ok {
-			t.Fatal("no batch_results")
+		for _, r := range list(t, m.write("verify", object{"batch_input": items})["batch_results"]) {
+			counts[fmt.Sprint(cmp.Or(aMap(t, r)["code"], aMap(t, r)["error"]))]++
 		}
-		for _, r := range results {
-			answer, ok := r.(object)
-			if !ok {
-				t.Fatalf("an answer of type %T", r)
-			}
-			if code, ok := answer["code"].(string); ok {
-				counts[code]++
-			} else {
-				counts[fmt.Sprint(answer["error"])]++
-			}
-		}
-		keys = keys[n:]
 	}
 	return counts
 }
@@ -47,12 +33,9 @@ func unknownTokens(t *testing.T, n int) []string {
 	tokens := make([]string, n)
 	for i := range tokens {
 		id, err := token.NewID(rand.Reader)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if tokens[i], err = token.New(rand.Reader, token.Format{}, id); err != nil {
-			t.Fatal(err)
-		}
+		stopOn(t, err)
+		tokens[i], err = token.New(rand.Reader, token.Format{}, id)
+		stopOn(t, err)
 	}
 	return tokens
 }
@@ -61,13 +44,9 @@ func unknownTokens(t *testing.T, n int) []string {
 func (m *mount) guess() string {
 	m.t.Helper()
 	id, err := m.engineNow().store.NewID(rand.Reader)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	stopOn(m.t, err)
 	guessed, err := token.New(rand.Reader, token.Format{}, id)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	stopOn(m.t, err)
 	return guessed
 }
 
@@ -75,12 +54,8 @@ func (m *mount) guess() string {
 // limit of a caller. After a start, every known key has to be read from storage.
 func TestAReadThatFindsAKeyCostsItsCallerNothing(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	keys := make([]string, 300)
-	for i := range keys {
-		keys[i] = m.key(fmt.Sprintf("k%d", i), nil)
-	}
+	m := mountWithRole(t, nil)
+	keys := m.numberedKeys(300)
 	cold := m.reopen()
 	if got := codesOf(t, cold, unknownTokens(t, missBurst-50)); got["NOT_FOUND"] != missBurst-50 {
 		t.Fatalf("unknown keys: %v", got)
@@ -97,10 +72,7 @@ func TestAReadThatFindsAKeyCostsItsCallerNothing(t *testing.T) {
 // limit, except for about one in 3844.
 func TestAMadeUpIDCostsNoRead(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
-	m.role(nil)
+	m, counting := mountThatCounts(t, nil)
 	known := m.key("acme", nil)
 	few := func(when string, m *mount) {
 		t.Helper()
@@ -116,43 +88,18 @@ func TestAMadeUpIDCostsNoRead(t *testing.T) {
 	}
 	few("in a new mount", m)
 	m = m.reopen()
-	if err := m.engineNow().tick(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, m.engineNow().tick(t.Context()))
 	few("after a start and a tick", m)
-}
-
-func TestAnUnknownIDIsReadOnce(t *testing.T) {
-	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
-	m.role(nil)
-	unknown := unknownTokens(t, 1)
-	codesOf(t, m, unknown)
-	counting.Reset()
-	codesOf(t, m, unknown)
-	if n := counting.Total().All(); n != 0 {
-		t.Errorf("the second look took %d storage operations", n)
-	}
 }
 
 func TestATokenOfAnotherMountThatWasImportedIsVerifiedFromTheCache(t *testing.T) {
 	t.Parallel()
-	other := newMount(t)
-	other.role(nil)
-	foreign := other.key("x", nil)
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
-	m.role(nil)
+	_, foreign := mountWithAcme(t, nil)
+	m, counting := mountThatCounts(t, nil)
 	m.write("keys/imported", object{"role": "r", "import_key": foreign})
 	codesOf(t, m, []string{foreign, foreign})
 	counting.Reset()
-	many := make([]string, 2*missBurst)
-	for i := range many {
-		many[i] = foreign
-	}
+	many := slices.Repeat([]string{foreign}, 2*missBurst)
 	if got := codesOf(t, m, many); got["VALID"] != len(many) {
 		t.Errorf("verified: %v", got)
 	}

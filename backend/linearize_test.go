@@ -197,15 +197,11 @@ func TestOneKeyIsLinearizable(t *testing.T) {
 			seed := rand.Uint64()
 			t.Logf("the seed is %d", seed)
 			seeds := rand.New(rand.NewPCG(seed, seed))
-			memory := storetest.NewMemory()
-			storage := storetest.NewFaulty(memory)
-			m := newMountOn(t, memory, storage, clock.NewManual(epoch))
+			m, storage := faultyMount(t)
 			m.still()
 			m.role(object{"rotation_period": "24h", "scopes": []any{"a"}, "overlap_period": "1h", "max_overlap_period": "12h", "rollback_window": "4h", "max_accepted_versions": 4, "max_versions": 100})
 			tokens := []string{m.key("acme", nil)}
-			for n := range 6 { // the tick also has to rotate these
-				m.key(fmt.Sprint("other-", n), nil)
-			}
+			m.numberedKeys(6) // the tick also has to rotate these
 			m.clock.Advance(linearNow.Sub(epoch))
 			storage.Before(pauses(seeds.Uint64()))
 			first := &refKey{name: "acme", role: "r", recorded: epoch, rotated: epoch}
@@ -310,9 +306,7 @@ func tellOfIncidents(m *mount, history []porcupine.Operation) {
 			continue
 		}
 		i, err := m.engineNow().incidents.Get(m.t.Context(), ask.incident)
-		if err != nil {
-			m.t.Fatal(err)
-		}
+		stopOn(m.t, err)
 		mark, _ := k.FindJob(i.UID)
 		out.version = mark.Version
 		history[n].Output = out

@@ -17,10 +17,8 @@ import (
 // mount waits. Verifiers may still refuse all ids that this mount has not made.
 func TestTheFirstImportWaitsForVerifiers(t *testing.T) {
 	t.Parallel()
-	other := newMount(t)
-	other.role(nil)
-	m := newMount(t)
-	m.role(nil)
+	other := mountWithRole(t, nil)
+	m := mountWithRole(t, nil)
 	paused := time.Duration(0)
 	m.Backend.pause = func(ctx context.Context, d time.Duration) {
 		paused += d
@@ -59,9 +57,7 @@ func TestTheFirstImportWaitsForVerifiers(t *testing.T) {
 // wait, because verifiers refuse only those.
 func TestOnlyImportsWaitThatVerifiersMayRefuse(t *testing.T) {
 	t.Parallel()
-	other := newMount(t)
-	other.role(nil)
-	foreign := other.key("foreign", nil)
+	_, foreign := mountWithAcme(t, nil)
 	for name, c := range map[string]struct {
 		fields object
 		wait   time.Duration
@@ -73,8 +69,7 @@ func TestOnlyImportsWaitThatVerifiersMayRefuse(t *testing.T) {
 		"one beside another":         {object{"import_key": primary, "import_previous": []any{foreign}}, store.MarksLife},
 		"one of which it is unknown": {object{"import_sha256": token.Sum(foreign).Hex()}, store.MarksLife},
 	} {
-		m, waited := newMount(t), time.Duration(0)
-		m.role(nil)
+		m, waited := mountWithRole(t, nil), time.Duration(0)
 		m.Backend.pause = func(_ context.Context, d time.Duration) { waited += d }
 		m.ok(logical.ReadOperation, "sync", object{"verifier": "edge"})
 		c.fields["role"] = "r"
@@ -89,11 +84,8 @@ func TestOnlyImportsWaitThatVerifiersMayRefuse(t *testing.T) {
 // process answers.
 func TestAnImportThatIsGivenUpMakesNoKey(t *testing.T) {
 	t.Parallel()
-	other := newMount(t)
-	other.role(nil)
-	foreign := other.key("moved", nil)
-	m := newMount(t)
-	m.role(nil)
+	_, foreign := mountWithAcme(t, nil)
+	m := mountWithRole(t, nil)
 	m.ok(logical.ReadOperation, "sync", object{"verifier": "edge"})
 	ctx, cancel := context.WithCancel(t.Context())
 	m.Backend.pause = func(context.Context, time.Duration) { cancel() }
@@ -118,15 +110,12 @@ func TestAnImportThatIsGivenUpMakesNoKey(t *testing.T) {
 // after a start, because the former leader may have given verifiers the marks.
 func TestAfterAStartTheFirstImportWaitsForTheLeaderBefore(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m = m.reopen()
 	if got := m.ok(logical.ReadOperation, "sync", object{"verifier": "edge"}); got["id_marks"] != nil {
 		t.Error("marks are told before it is known who made keys")
 	}
-	if err := m.engineNow().tick(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, m.engineNow().tick(t.Context()))
 	if got := m.ok(logical.ReadOperation, "sync", object{"verifier": "edge"}); got["id_marks"] == nil {
 		t.Error("no marks are told after the first tick")
 	}

@@ -14,15 +14,17 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
+// refusalOfAcme returns what identify answers about the refusals of acme with a code.
+func (m *mount) refusalOfAcme(code string) object {
+	m.t.Helper()
+	return mapAt(m.t, m.write("identify", object{fieldName: "acme"}), fieldRefusals, code)
+}
+
 // why returns what identify answers about a refusal of acme: its code, whether the client still
 // needs help and what helps.
 func (m *mount) why(code string) string {
 	m.t.Helper()
-	all := aMap(m.t, m.write("identify", object{fieldName: "acme"})[fieldRefusals])
-	if all[code] == nil {
-		m.t.Fatalf("there is no refusal with %s: %v", code, all)
-	}
-	r := aMap(m.t, all[code])
+	r := m.refusalOfAcme(code)
 	text := fmt.Sprint(r[fieldStanding], " ", r[fieldHelp])
 	if r[fieldHelp] == "extend" {
 		text += fmt.Sprint(" ", r[fieldVersion])
@@ -61,8 +63,7 @@ func TestTheReasonOfARefusalIsThatOfItsTime(t *testing.T) {
 	} {
 		t.Run(code, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(object{"scopes": "a:*"})
+			m := mountWithRole(t, object{"scopes": "a:*"})
 			v1 := m.key("acme", tc.key)
 			if tc.refuse != nil {
 				tc.refuse(m)
@@ -95,9 +96,7 @@ func TestTheReasonOfARefusalIsThatOfItsTime(t *testing.T) {
 func TestAClientThatChangedByItselfNeedsNoHelp(t *testing.T) {
 	t.Parallel()
 	for _, reported := range []bool{false, true} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "3s", "refresh_interval": "1s"})
-		v1 := m.key("acme", nil)
+		m, v1 := mountWithAcme(t, object{"overlap_period": "3s", "refresh_interval": "1s"})
 		m.use(v1, "eu")
 		v2 := m.rotate("acme", nil)
 		m.clock.Advance(5 * time.Second)
@@ -127,9 +126,7 @@ func TestAClientThatChangedByItselfNeedsNoHelp(t *testing.T) {
 // version before the second one is refused, and goes on.
 func TestAnotherClientProvesNothing(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "2s", "refresh_interval": "1s"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "2s", "refresh_interval": "1s"})
 	m.use(v1, "")
 	v2 := m.rotate("acme", nil)
 	m.use(v2, "")
@@ -163,9 +160,7 @@ func TestAnotherClientProvesNothing(t *testing.T) {
 // nobody has used.
 func TestAfterARestartTheVersionOfAClientIsKnown(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "4s", "refresh_interval": "1s"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "4s", "refresh_interval": "1s"})
 	m.use(v1, "eu")
 	m.rotate("acme", nil)
 	m.clock.Advance(5 * time.Second)
@@ -190,9 +185,7 @@ func TestAfterARestartTheVersionOfAClientIsKnown(t *testing.T) {
 func TestAClientThatHasNotComeBackIsMissing(t *testing.T) {
 	t.Parallel()
 	for _, other := range []bool{false, true} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "2h"})
-		v1 := m.key("acme", nil)
+		m, v1 := mountWithAcme(t, object{"overlap_period": "2h"})
 		m.use(v1, "nightly")
 		v2 := m.rotate("acme", nil)
 		if other {
@@ -217,9 +210,7 @@ func TestAClientThatHasNotComeBackIsMissing(t *testing.T) {
 // new key, and that the answer names the incident.
 func TestALeakedVersionIsNeverExtended(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, nil)
 	m.use(v1, "eu")
 	m.write("incidents/three", object{"mode": "rotate", "overlap_period": "2h", "tokens": v1})
 	m.pass(time.Minute)
@@ -232,7 +223,7 @@ func TestALeakedVersionIsNeverExtended(t *testing.T) {
 	}
 	m.pass(15 * time.Minute)
 	m.use(v1, "eu")
-	r := aMap(t, aMap(t, m.write("identify", object{fieldName: "acme"})[fieldRefusals])["COMPROMISED"])
+	r := m.refusalOfAcme("COMPROMISED")
 	if r[fieldHelp] != "handover" || r[fieldIncident] != "three" || r[fieldDecidedBy] == nil {
 		t.Errorf("after its end: %v", r)
 	}
@@ -266,9 +257,7 @@ func TestWhatAPersonHasDoneIsShown(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(object{"scopes": "a:*"})
-			v1 := m.key("acme", nil)
+			m, v1 := mountWithAcme(t, object{"scopes": "a:*"})
 			m.rotate("acme", nil)
 			m.clock.Advance(time.Minute)
 			at := clock.Stamp(m.clock.Now())
@@ -277,7 +266,7 @@ func TestWhatAPersonHasDoneIsShown(t *testing.T) {
 			code := text(t, m.write("verify", join2(object{fieldAPIKey: v1, fieldSource: "eu"}, tc.ask))["code"])
 			refused := aMap(t, list(t, m.read("refusals")["keys"])[0])
 			for route, r := range map[string]object{
-				"refusals": refused, "identify": aMap(t, aMap(t, m.write("identify", object{fieldName: "acme"})[fieldRefusals])[code]),
+				"refusals": refused, "identify": m.refusalOfAcme(code),
 				"identify of the key itself": m.write("identify", join2(object{fieldAPIKey: v1}, tc.ask)),
 			} {
 				if r[fieldDecidedBy] == nil || r[fieldReason] != "unpaid invoice" || r["decided_time"] != at {
@@ -293,8 +282,7 @@ func TestWhatAPersonHasDoneIsShown(t *testing.T) {
 func TestWhatIsExtendedIsPossible(t *testing.T) {
 	t.Parallel()
 	for most, want := range map[string]string{"720h": "extend", "3h": "extend", "2h": "handover"} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "2h", "max_overlap_period": most})
+		m := mountWithRole(t, object{"overlap_period": "2h", "max_overlap_period": most})
 		m.use(m.key("acme", nil), "eu")
 		m.rotate("acme", nil)
 		m.pass(115 * time.Minute)
@@ -313,8 +301,7 @@ func TestWhatIsExtendedIsPossible(t *testing.T) {
 // address.
 func TestAClientWhoseAddressWasAddedIsHelped(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.key("acme", object{"bound_cidrs": "203.0.113.0/24"})
 	id, report := m.keyID("acme"), m.reports()
 	for range 3 {
@@ -337,8 +324,7 @@ func TestAClientWhoseAddressWasAddedIsHelped(t *testing.T) {
 // TestTimesAreWholeSeconds checks the times in the answers that people and scripts read.
 func TestTimesAreWholeSeconds(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"version_ttl": "100h"})
+	m := mountWithRole(t, object{"version_ttl": "100h"})
 	m.clock.Advance(987 * time.Millisecond)
 	v1 := m.key("acme", object{"expire_time": "2031-01-01T00:00:00Z"})
 	m.use(v1, "eu")
@@ -359,9 +345,7 @@ func TestTimesAreWholeSeconds(t *testing.T) {
 func TestOfSeveralOldVersionsTheFirstToEndCounts(t *testing.T) {
 	t.Parallel()
 	for second, want := range map[string]string{"2h": "late extend 2", "300h": "late extend 1"} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "200h"})
-		v1 := m.key("acme", nil)
+		m, v1 := mountWithAcme(t, object{"overlap_period": "200h"})
 		m.use(v1, "eu")
 		v2 := m.rotate("acme", nil)
 		m.use(v2, "us")
@@ -385,9 +369,7 @@ func TestOfSeveralOldVersionsTheFirstToEndCounts(t *testing.T) {
 func TestAnUndecidedIncidentIsALeak(t *testing.T) {
 	t.Parallel()
 	for path, data := range map[string]object{"extend/acme": {fieldVersion: 1, "overlap_period": "24h"}, "rollback/acme": {fieldVersion: 1}} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "3s", "refresh_interval": "1s"})
-		v1 := m.key("acme", nil)
+		m, v1 := mountWithAcme(t, object{"overlap_period": "3s", "refresh_interval": "1s"})
 		m.use(v1, "eu")
 		m.rotate("acme", nil)
 		m.write("incidents/log", object{"mode": "decide", "tokens": v1})
@@ -413,29 +395,19 @@ func TestAnUndecidedIncidentIsALeak(t *testing.T) {
 // TestALeakedVersionIsNotLetIn checks that no limit is lifted for the client of a leaked version.
 func TestALeakedVersionIsNotLetIn(t *testing.T) {
 	t.Parallel()
-	for code, tc := range map[string]struct {
-		change, ask object
-		rotate      string
-		decide      string
-	}{
-		"FORBIDDEN_SOURCE": {object{"bound_cidrs": "203.0.113.0/24"}, object{"source_ip": "198.51.100.66"}, "true investigate", "true investigate"},
-		"DISABLED":         {object{"enabled": false}, nil, "true investigate", "true investigate"},
-		"EXPIRED":          {object{"expire_time": epoch.Add(time.Minute).Format(time.RFC3339)}, nil, "true investigate", "true investigate"},
+	for code, change := range map[string]object{
+		"FORBIDDEN_SOURCE": {"bound_cidrs": "203.0.113.0/24"},
+		"DISABLED":         {"enabled": false},
+		"EXPIRED":          {"expire_time": epoch.Add(time.Minute).Format(time.RFC3339)},
 	} {
-		for mode, want := range map[string]string{"rotate": tc.rotate, "decide": tc.decide} {
-			m := newMount(t)
-			m.role(nil)
-			v1 := m.key("acme", nil)
-			m.write("incidents/log", join2(object{"mode": mode, "tokens": v1}, map[string]object{"rotate": {"overlap_period": "1h"}}[mode]))
-			m.write("keys/acme", tc.change)
+		for _, mode := range []object{{"mode": "rotate", "overlap_period": "1h"}, {"mode": "decide"}} {
+			m, v1 := mountWithAcme(t, nil)
+			m.write("incidents/log", join2(mode, object{"tokens": v1}))
+			m.write("keys/acme", change)
 			m.clock.Advance(2 * time.Minute)
-			m.write("verify", join2(object{fieldAPIKey: v1}, tc.ask))
-			if got := m.why(code); got != want {
-				t.Errorf("%s, mode=%s: %s, want %s", code, mode, got, want)
-			}
-			if r := aMap(t, aMap(t, m.write("identify", object{fieldName: "acme"})[fieldRefusals])[code]); r[fieldIncident] != "log" {
-				t.Errorf("%s, mode=%s: %v", code, mode, r)
-			}
+			m.verdict(v1, object{"source_ip": "198.51.100.66"})
+			wantEqual(t, fmt.Sprint(code, mode), m.why(code), "true investigate")
+			wantEqual(t, fmt.Sprint(code, mode), m.refusalOfAcme(code)[fieldIncident], "log")
 		}
 	}
 }
@@ -443,13 +415,11 @@ func TestALeakedVersionIsNotLetIn(t *testing.T) {
 // TestBothDecisionsAreShown disables a role because of a leak, and then one of its keys.
 func TestBothDecisionsAreShown(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, nil)
 	m.write("roles/r", object{"enabled": false, "reason": "log was public"})
 	m.write("keys/acme", object{"enabled": false, "reason": "unpaid"})
 	m.use(v1, "eu")
-	r := aMap(t, aMap(t, m.write("identify", object{fieldName: "acme"})[fieldRefusals])["DISABLED"])
+	r := m.refusalOfAcme("DISABLED")
 	if r[fieldReason] != "unpaid" || r["role_reason"] != "log was public" || r["role_decided_by"] == nil || r["role_decided_time"] == nil {
 		t.Errorf("identify answers %v", r)
 	}
@@ -458,9 +428,7 @@ func TestBothDecisionsAreShown(t *testing.T) {
 // TestAConfirmationIsThatOfOneClient has a key with two clients, of which one has changed.
 func TestAConfirmationIsThatOfOneClient(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "3s", "refresh_interval": "1s"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "3s", "refresh_interval": "1s"})
 	m.use(v1, "batch")
 	m.use(v1, "web")
 	v2 := m.rotate("acme", nil)
@@ -479,9 +447,7 @@ func TestAConfirmationIsThatOfOneClient(t *testing.T) {
 func TestTheSecondClientOfALeakedKeyIsNoThief(t *testing.T) {
 	t.Parallel()
 	for source, want := range map[string]string{"batch": "true handover", "elsewhere": "true investigate"} {
-		m := newMount(t)
-		m.role(nil)
-		v1 := m.key("acme", nil)
+		m, v1 := mountWithAcme(t, nil)
 		m.use(v1, "web")
 		m.use(v1, "batch")
 		m.write("incidents/log", object{"mode": "replace", "tokens": v1})

@@ -14,23 +14,20 @@ import (
 // never displace those of accepted uses, and end as those do.
 func TestNetworksOfRefusedUsesAreKeptApart(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	acme := m.key("acme", nil)
+	m, acme := mountWithAcme(t, nil)
 	verify := func(address string) {
 		m.clock.Advance(time.Minute)
 		m.write("verify", object{"api_key": acme, "source": "eu", "source_ip": address})
 	}
-	sequence := 0
+	reports := m.reports()
 	report := func(more object) {
 		m.clock.Advance(time.Minute)
-		sequence++
-		entry := join2(object{fieldKeyID: m.read("keys/acme")[fieldKeyID], fieldVersion: 1, "source": "eu", "refused": 1, "code": "COMPROMISED"}, more)
-		m.write("usage", object{"verifier": "edge", "boot": "b", "sequence": sequence, "entries": []any{entry}})
+		entry := object{fieldKeyID: m.keyID("acme"), fieldVersion: 1, "source": "eu", "refused": 1, "code": "COMPROMISED"}
+		m.write("usage", without(reports(join2(entry, more)), "reported_through"))
 	}
 	refusedFrom := func(complete bool, want ...string) {
 		t.Helper()
-		s := aMap(t, aMap(t, aMap(t, aMap(t, m.read("usage/acme")["versions"])["1"])["sources"])["eu"])
+		s := mapAt(t, m.read("usage/acme"), "versions", "1", "sources", "eu")
 		var got []string
 		if s["refused_networks"] != nil {
 			for _, one := range list(t, s["refused_networks"]) {

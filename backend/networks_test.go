@@ -11,17 +11,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/vault/sdk/logical"
-
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
 // networks returns the client networks of version 1 of a key from a source, and whether there
 // were no others.
 func (m *mount) networks(name, source string) (found []string, complete bool) {
 	m.t.Helper()
-	version := aMap(m.t, aMap(m.t, m.read("usage/" + name)["versions"])["1"])
-	s := aMap(m.t, aMap(m.t, version["sources"])[source])
-	found = []string{}
+	s := mapAt(m.t, m.read("usage/"+name), "versions", "1", "sources", source)
 	for _, one := range list(m.t, s["networks"]) {
 		found = append(found, fmt.Sprint(aMap(m.t, one)["network"]))
 	}
@@ -39,9 +35,7 @@ func (m *mount) wantNetworks(name, source string, complete bool, want ...string)
 // a restart.
 func TestUsageNamesTheNetworksOfClients(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	acme, other := m.key("acme", nil), m.key("other", nil)
+	m, acme := mountWithAcme(t, nil)
 	verify := func(token, address string) {
 		m.write("verify", object{"api_key": token, "source": "eu", "source_ip": address})
 		m.clock.Advance(time.Minute)
@@ -66,15 +60,11 @@ func TestUsageNamesTheNetworksOfClients(t *testing.T) {
 		t.Errorf("the address of a client is in %s", stored)
 	}
 
-	sequence := 0
+	m.key("other", nil)
+	reports := m.reports()
 	report := func(more object) object {
-		sequence++
-		entry := object{fieldKeyID: m.read("keys/other")[fieldKeyID], fieldVersion: 1, "source": "us", "count": 2}
-		for name, value := range more {
-			entry[name] = value
-		}
-		return m.write("usage", object{"verifier": "edge", "boot": "b", "sequence": sequence, "reported_through": clock.Stamp(m.clock.Now()),
-			"entries": []any{entry}})
+		entry := object{fieldKeyID: m.keyID("other"), fieldVersion: 1, "source": "us", "count": 2}
+		return m.write("usage", reports(join2(entry, more)))
 	}
 	report(object{"networks": []any{"203.0.113.0/24", "2001:db8:2::/48"}, "networks_complete": true})
 	m.wantNetworks("other", "us", true, "203.0.113.0/24", "2001:db8:2::/48")
@@ -87,16 +77,13 @@ func TestUsageNamesTheNetworksOfClients(t *testing.T) {
 	}
 	report(nil) // as older verifiers do
 	m.wantNetworks("other", "us", false, "192.0.2.0/24", "203.0.113.0/24", "2001:db8:2::/48")
-	_ = other
 }
 
 // TestClientNetworksCanBeOff checks that no part of an address is kept then, and that verifiers
 // are told.
 func TestClientNetworksCanBeOff(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	acme := m.key("acme", nil)
+	m, acme := mountWithAcme(t, nil)
 	told := func() any { return m.read("sync")["client_networks"] }
 	if got := told(); got != "masked" {
 		t.Errorf("sync says %v", got)
@@ -129,9 +116,7 @@ func TestClientNetworksCanBeOff(t *testing.T) {
 // behind a gateway that still uses the old version.
 func TestAForgottenServerIsNamed(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "48h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "48h"})
 	use := func(token string, servers ...int) {
 		for _, n := range servers {
 			m.write("verify", object{"api_key": token, "source": "gateway", "source_ip": fmt.Sprintf("10.0.%d.7", n)})
@@ -165,9 +150,7 @@ func TestAForgottenServerIsNamed(t *testing.T) {
 // one at another.
 func TestANetworkThatHasMovedIsNotNamed(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "48h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "48h"})
 	use := func(token, source, address string) {
 		m.write("verify", object{"api_key": token, "source": source, "source_ip": address})
 		m.clock.Advance(time.Minute)
@@ -188,9 +171,7 @@ func TestANetworkThatHasMovedIsNotNamed(t *testing.T) {
 // although all other clients of the same gateway have moved. One that was left before they did is not.
 func TestANightlyJobIsNamed(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "240h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "240h"})
 	use := func(token, address string) {
 		m.write("verify", object{"api_key": token, "source": "gateway", "source_ip": address})
 		m.clock.Advance(2 * time.Hour)

@@ -55,9 +55,7 @@ func TestARotationNeverActivatesAnOfferedVersion(t *testing.T) {
 func TestTheScheduleCountsFromTheFirstUse(t *testing.T) {
 	t.Parallel()
 	const period = 90 * wholeDay
-	m := newMount(t)
-	m.selfRole(object{fieldRotationPeriod: "90d"})
-	first := m.key("acme", nil)
+	m, first := mountWithHolder(t, object{fieldRotationPeriod: "90d"})
 	planned := m.read("keys/acme")[fieldNextRotation]
 	m.clock.Advance(wholeDay)
 	offered := text(t, m.exchange(first)[fieldAPIKey])
@@ -65,9 +63,7 @@ func TestTheScheduleCountsFromTheFirstUse(t *testing.T) {
 		t.Errorf("the exchange has moved the rotation from %v to %v", planned, next)
 	}
 	m.clock.Advance(80 * wholeDay)
-	m.wantCodes("VALID", offered)
-	m.tell()
-	m.pass(time.Minute)
+	m.startUsing(offered, time.Minute)
 	shown := m.read("keys/acme")
 	if life := moment(t, shown[fieldNextRotation]).Sub(moment(t, shown[fieldLastRotation])); life < period {
 		t.Errorf("the new key is replaced %s after its first use", life)
@@ -77,9 +73,7 @@ func TestTheScheduleCountsFromTheFirstUse(t *testing.T) {
 // TestARefusedRotationIsTriedAgainDespiteAnOffer has an extension take the room of a rotation.
 func TestARefusedRotationIsTriedAgainDespiteAnOffer(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.selfRole(object{fieldRotationPeriod: "24h", "max_accepted_versions": 2})
-	m.key("acme", nil)
+	m, _ := mountWithHolder(t, object{fieldRotationPeriod: "24h", "max_accepted_versions": 2})
 	m.exchange(m.rotate("acme", object{fieldOverlapPeriod: 0}))
 	m.write("extend/acme", object{fieldOverlapPeriod: "25h"})
 	m.clock.Advance(wholeDay)
@@ -94,12 +88,12 @@ func TestARefusedRotationIsTriedAgainDespiteAnOffer(t *testing.T) {
 	m.wantStates("acme", "retired retiring retiring active")
 }
 
-func TestALinkGivesTheOfferedVersionUnlessItIsDoubtful(t *testing.T) {
+// TestAnExchangeFromElsewhereIsDoubtful checks that a key that is replaced from a network in which it was
+// never used is reported, and that a link gives the offered version only otherwise.
+func TestAnExchangeFromElsewhereIsDoubtful(t *testing.T) {
 	t.Parallel()
 	for address, want := range map[string]int{"203.0.113.9": 2, "192.0.2.7": 1} {
-		m := newMount(t)
-		m.selfRole(nil)
-		first := m.key("acme", nil)
+		m, first := mountWithHolder(t, nil)
 		for range 10 {
 			m.write("verify", object{fieldAPIKey: first, fieldSource: "gateway", fieldSourceIP: "203.0.113.7"})
 			m.flush()
@@ -112,7 +106,10 @@ func TestALinkGivesTheOfferedVersionUnlessItIsDoubtful(t *testing.T) {
 		if got := number(t, m.write(claimPattern, object{"code": code})[fieldVersion]); got != want {
 			t.Errorf("after an exchange from %s, a link gives version %d, want %d", address, got, want)
 		}
-		m.findings("acme")
+		found := m.findings("acme")
+		if len(found) != 2-want || want == 1 && !strings.Contains(found[0], "version 1 was exchanged for a newer one from 192.0.2.0/24") {
+			t.Errorf("after an exchange from %s, the findings are %q", address, found)
+		}
 		older := m.stored(m.keyID("acme")).Clone() // as a plugin stored it that had only the finding
 		older.Versions[1].DoubtedTime = time.Time{}
 		if v, _ := older.ForHandover(); v.Number != want {
@@ -123,9 +120,7 @@ func TestALinkGivesTheOfferedVersionUnlessItIsDoubtful(t *testing.T) {
 
 func TestALostAnswerToAClaimCanBeAskedForAgain(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.selfRole(nil)
-	m.key("acme", nil)
+	m, _ := mountWithHolder(t, nil)
 	second := m.rotate("acme", nil)
 	ends := clock.Stamp(m.clock.Now().Add(time.Hour))
 	link := "https://filter.example.net/?url=https%3A%2F%2Fkeys.example.com%2F%23" + text(t, m.write("handover/acme", nil)["code"]) + "&data=1"
@@ -159,16 +154,9 @@ func TestAnOperatorIsToldWhatTheCustomerHasJustGot(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
 	m.selfRole(nil)
-	warns := func(path string, data object, want string) {
-		t.Helper()
-		a := m.request(logical.UpdateOperation, path, data)
-		if got := strings.Join(a.warnings, "\n"); a.status != http.StatusOK || !strings.Contains(got, want) || want == "" && got != "" {
-			t.Errorf("%s answers %s with the warnings %q, want %q", path, a, got, want)
-		}
-	}
 	m.key("twice", nil)
-	warns("rotate/twice", nil, "")
-	warns("rotate/twice", nil, "replaced lately: version 2")
+	m.warnsOf(logical.UpdateOperation, "rotate/twice", nil, "")
+	m.warnsOf(logical.UpdateOperation, "rotate/twice", nil, "replaced lately: version 2")
 	for name, c := range map[string]struct {
 		verb string
 		data object
@@ -179,7 +167,7 @@ func TestAnOperatorIsToldWhatTheCustomerHasJustGot(t *testing.T) {
 	} {
 		m.key(name, nil)
 		m.exchange(m.rotate(name, object{fieldOverlapPeriod: 0}))
-		warns(c.verb+"/"+name, c.data, "got version 3 at rotate-self, and may be about to install it. "+c.want)
+		m.warnsOf(logical.UpdateOperation, c.verb+"/"+name, c.data, "got version 3 at rotate-self, and may be about to install it. "+c.want)
 	}
 }
 
@@ -188,9 +176,7 @@ func TestAnOfferThatAnOlderPluginStoredFollowsTheRule(t *testing.T) {
 	state := keptStates(t)["v0.2.0-414e115a"]
 	for _, used := range []bool{false, true} {
 		w := state.open(t, nil)
-		if err := w.initialize(); err != nil {
-			t.Fatal(err)
-		}
+		stopOn(t, w.initialize())
 		offered := text(t, w.write(claimPattern, object{"code": w.write("handover/offered", nil)["code"]})[fieldAPIKey])
 		if w.clock.Advance(wholeDay); !used {
 			w.rotate("offered", nil)

@@ -23,13 +23,9 @@ func TestOpenAPIHasTheFieldsOfEachOperationInPlace(t *testing.T) {
 	m := newMount(t)
 	for _, path := range []string{"", "keys/acme"} { // of the mount, and of a path
 		resp, err := m.HandleRequest(t.Context(), m.newRequest(logical.HelpOperation, path, nil))
-		if err != nil {
-			t.Fatal(err)
-		}
+		stopOn(t, err)
 		doc, err := framework.NewOASDocumentFromMap(aMap(t, overTheWire(t, object{"doc": resp.Data["openapi"]})["doc"]))
-		if err != nil {
-			t.Fatal(err)
-		}
+		stopOn(t, err)
 		if len(doc.Components.Schemas) > 0 {
 			t.Errorf("schemas without a use: %v", slices.Collect(maps.Keys(doc.Components.Schemas)))
 		}

@@ -69,12 +69,9 @@ func TestAPanicHoldsUpNoOtherSighting(t *testing.T) {
 	t.Parallel()
 	m, faulty := faultyMount(t)
 	m.role(nil)
-	names := []string{"bad", "a", "b", "c"}
-	var tokens []string
-	for _, name := range names {
-		tokens = append(tokens, m.key(name, nil))
-	}
-	bad := "key/" + m.keyID("bad")
+	names := []string{"k0", "k1", "k2", "k3"}
+	tokens := m.numberedKeys(len(names))
+	bad := "key/" + m.keyID("k0")
 	faulty.Before(func(op storetest.Op) {
 		if op.Kind == storetest.Put && op.Path == bad {
 			panic("a fault of this key")
@@ -98,9 +95,9 @@ func TestAPanicHoldsUpNoOtherSighting(t *testing.T) {
 		}
 	}
 	faulty.Before(nil)
-	m.read("static-creds/bad")
+	m.read("static-creds/k0")
 	m.tell()
-	if k := m.stored(m.keyID("bad")); k.Versions[0].FirstReadTime.IsZero() || k.Versions[0].FirstUsedTime.IsZero() {
+	if k := m.stored(m.keyID("k0")); k.Versions[0].FirstReadTime.IsZero() || k.Versions[0].FirstUsedTime.IsZero() {
 		t.Errorf("later, that the key was read and used is not recorded: %+v", k.Versions[0])
 	}
 }

@@ -17,9 +17,7 @@ func FuzzSideFields(f *testing.F) {
 		f.Add(seed[0], seed[1])
 	}
 	f.Fuzz(func(t *testing.T, sourceIP, source string) {
-		m := newMount(t)
-		m.role(nil)
-		presented := m.key("acme", nil)
+		m, presented := mountWithAcme(t, nil)
 		ask := object{fieldAPIKey: presented, fieldSourceIP: sourceIP, fieldSource: source}
 		if a := m.send(logical.UpdateOperation, "verify", ask); a.data["code"] != "VALID" {
 			t.Errorf("from %q at %q it is answered %s", sourceIP, source, a)

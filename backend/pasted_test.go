@@ -25,9 +25,7 @@ func pastedForms(value string) []string {
 // pair. The answer has a warning if version 0.1.0 divided a text that is not divided now.
 func TestMapsAreCutAtCommasOnlyWhereEachPartIsAPair(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, nil)
 	m.write("webhooks/hook", object{"url": "https://hook.invalid", "enabled": false})
 	divided := []string{"note=a=1,b=2", "note=see https://wiki.example.com/p?a=1,b=2", "owner=CN=Jane Doe,OU=Partners,O=Acme", "team=x,hash=ab=="}
 	for _, c := range []struct {
@@ -70,8 +68,7 @@ func TestMapsAreCutAtCommasOnlyWhereEachPartIsAPair(t *testing.T) {
 // TestTheNameOfAKeyMayBeAnEMailAddress uses such a name in every path that takes one.
 func TestTheNameOfAKeyMayBeAnEMailAddress(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	const name = "jane.doe+ci@example.com"
 	v1 := m.key(name, nil)
 	v2 := m.rotate(name, object{"activation_delay": "1h"})
@@ -115,8 +112,7 @@ func TestTheNameOfAKeyMayBeAnEMailAddress(t *testing.T) {
 // not matter when keys are verified or imported.
 func TestWhatWrapsAValueDecidesNothing(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	own := m.key("own", nil)
 	m.key("brought", object{"import_key": "legacy-token-0123456789"})
 	for _, presented := range []string{own, "legacy-token-0123456789"} {
@@ -162,8 +158,7 @@ func TestWhatWrapsAValueDecidesNothing(t *testing.T) {
 // imported as part of them are still accepted. An older release did that.
 func TestATokenThatWasImportedInQuotesGoesOnWorking(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	const quoted = `"legacy-token-0123456789"`
 	d := token.Sum(quoted)
 	m.write("keys/acme", object{"role": "r", "import_sha256": d.Hex()})
@@ -176,8 +171,7 @@ func TestATokenThatWasImportedInQuotesGoesOnWorking(t *testing.T) {
 // similar field fails a request only if the verdict depends on it.
 func TestASideFieldThatCannotBeReadWithholdsNoVerdict(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": []any{"read"}, "overlap_period": "1h"})
+	m := mountWithRole(t, object{"scopes": []any{"read"}, "overlap_period": "1h"})
 	free := m.key("free", nil)
 	bound := m.key("bound", object{"bound_cidrs": []any{"192.0.2.0/24", "2001:db8::/32"}})
 	off := m.key("off", object{"enabled": false, "bound_cidrs": "192.0.2.0/24"})
@@ -263,9 +257,7 @@ func TestOfSeveralFaultsTheSameIsNamed(t *testing.T) {
 // TestFaultsInABatchNameTheItem checks that errors in a batch name the item that has them.
 func TestFaultsInABatchNameTheItem(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	apiKey := m.key("acme", nil)
+	m, apiKey := mountWithAcme(t, nil)
 	id := m.read("keys/acme")["key_id"]
 	results := list(t, m.write("verify", object{"batch_input": []any{object{"api_key": apiKey}, 5, object{"source": "eu"}}})["batch_results"])
 	for i := 1; i <= 2; i++ {
@@ -289,8 +281,7 @@ func TestFaultsInABatchNameTheItem(t *testing.T) {
 
 func TestFaultsOfDurationsNameDays(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rollback_window": "30d"})
+	m := mountWithRole(t, object{"rollback_window": "30d"})
 	if got := number(t, m.read("roles/r")["rollback_window"]); got != 30*24*3600 {
 		t.Errorf("30d are %d seconds", got)
 	}

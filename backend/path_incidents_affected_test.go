@@ -12,6 +12,12 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
+// affectedKeys returns at most n of the keys that an incident is about.
+func (m *mount) affectedKeys(id string, n int) []any {
+	m.t.Helper()
+	return list(m.t, m.ok(logical.ReadOperation, "incidents/"+id, object{"affected": n})["affected"])
+}
+
 // TestAnIncidentNamesItsKeysWhereItIsAsked checks that an incident lists its keys if the
 // request asks for them, with what became of each.
 func TestAnIncidentNamesItsKeysWhereItIsAsked(t *testing.T) {
@@ -26,9 +32,7 @@ func TestAnIncidentNamesItsKeysWhereItIsAsked(t *testing.T) {
 		{object{"mode": "rotate", "overlap_period": "10m"}, "[1 2] true 3", "[1 2] false 3"},
 		{object{"mode": "decide"}, "[1 2] true <nil>", "[1 2] true <nil>"},
 	} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "30m"})
-		m.key("acme", nil)
+		m, _ := mountWithAcme(t, object{"overlap_period": "30m"})
 		m.key("globex", nil)
 		m.rotate("acme", nil)
 		m.write("incidents/i", join2(object{"keys": "acme,globex", "reason": "x"}, tc.mode))
@@ -37,7 +41,7 @@ func TestAnIncidentNamesItsKeysWhereItIsAsked(t *testing.T) {
 		}
 		look := func(want string, later bool) {
 			t.Helper()
-			all, _ := m.request(logical.ReadOperation, "incidents/i", object{"affected": 5}).data["affected"].([]any)
+			all := m.affectedKeys("i", 5)
 			if len(all) != 2 {
 				t.Fatalf("%v: it answers %v", tc.mode, all)
 			}
@@ -52,15 +56,9 @@ func TestAnIncidentNamesItsKeysWhereItIsAsked(t *testing.T) {
 		look(tc.want, false)
 		m.pass(time.Hour)
 		look(tc.later, true)
-		if all, _ := m.request(logical.ReadOperation, "incidents/i", object{"affected": 1}).data["affected"].([]any); len(all) != 1 {
-			t.Errorf("%v: of one key it answers %v", tc.mode, all)
-		}
+		wantEqual(t, "keys, of one that is asked for", len(m.affectedKeys("i", 1)), 1)
+		m.refused(badStatus, logical.ReadOperation, "incidents/i", object{"affected": 1001}, "affected must be from 0 to 1000")
 	}
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
-	m.write("incidents/i", object{"keys": "acme", "mode": "decide"})
-	m.refused(badStatus, logical.ReadOperation, "incidents/i", object{"affected": 1001}, "affected must be from 0 to 1000")
 }
 
 // TestAPausedIncidentSaysWhatIsAccepted checks that an incident whose work has not come to a key shows
@@ -76,19 +74,14 @@ func TestAPausedIncidentSaysWhatIsAccepted(t *testing.T) {
 	m.write("incidents/i", object{"action": "pause"})
 	m.clock.Advance(time.Second)
 	m.rotate("acme", nil)
-	all := list(t, m.ok(logical.ReadOperation, "incidents/i", object{"affected": 1})["affected"])
-	if k := aMap(t, all[0]); k["accepted"] != true || fmt.Sprint(k["versions"]) != "[1]" {
-		t.Errorf("the affected key is %v", k)
-	}
+	wantValues(t, "the affected key", aMap(t, m.affectedKeys("i", 1)[0]), object{"accepted": true, "versions": []int{1}})
 }
 
 // TestAnIncidentSaysThatItsKeysAreDisabled checks that an incident does not count a leaked version as
 // accepted while its key or its role is disabled.
 func TestAnIncidentSaysThatItsKeysAreDisabled(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, nil)
 	m.write("incidents/i", object{"keys": "acme", "mode": "decide"})
 	for _, tc := range []struct {
 		path    string
@@ -98,7 +91,7 @@ func TestAnIncidentSaysThatItsKeysAreDisabled(t *testing.T) {
 		{"keys/acme", false, "false true"}, {"roles/r", false, "false true"}, {"keys/acme", true, "false true"}, {"roles/r", true, "true <nil>"},
 	} {
 		m.write(tc.path, object{"enabled": tc.enabled})
-		k := aMap(t, list(t, m.ok(logical.ReadOperation, "incidents/i", object{"affected": 1})["affected"])[0])
+		k := aMap(t, m.affectedKeys("i", 1)[0])
 		if got := fmt.Sprint(k["accepted"], " ", k["disabled"]); got != tc.want {
 			t.Errorf("after %s enabled=%v it is %s, want %s", tc.path, tc.enabled, got, tc.want)
 		}
@@ -109,12 +102,10 @@ func TestAnIncidentSaysThatItsKeysAreDisabled(t *testing.T) {
 // its key and after that.
 func TestAnIncidentNamesTheSuccessorThatAnotherOneMade(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	token := m.key("acme", nil)
+	m, token := mountWithAcme(t, object{"overlap_period": "1h"})
 	look := func(id, want string) {
 		t.Helper()
-		k := aMap(t, list(t, m.ok(logical.ReadOperation, "incidents/"+id, object{"affected": 1})["affected"])[0])
+		k := aMap(t, m.affectedKeys(id, 1)[0])
 		if got := fmt.Sprint(k["versions"], " ", k["accepted"], " ", k["successor"], " ", k["ended_by"]); got != want {
 			t.Errorf("in %s the key is %s, want %s", id, got, want)
 		}

@@ -19,8 +19,7 @@ var toPro = object{fieldRole: "pro"}
 
 func TestAMovedKeyKeepsItsVersionsAndFollowsItsNewRole(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"prefix": "basic", fieldScopes: "read", fieldRotationPeriod: "30d"})
+	m := mountWithRole(t, object{"prefix": "basic", fieldScopes: "read", fieldRotationPeriod: "30d"})
 	m.write("roles/pro", object{"prefix": "pro", fieldScopes: "read,trade", fieldRotationPeriod: "2h", fieldOverlapPeriod: "1h"})
 	first := m.key("acme", nil)
 	second := m.rotate("acme", nil)
@@ -91,8 +90,7 @@ func TestAMoveWarnsOfWhatTheClientLoses(t *testing.T) {
 		"still ends at 2026-02-04":              {{"version_ttl": "30d"}, nil},
 		"until 2026-01-05T01:00:00Z":            {nil, {fieldOverlapPeriod: "5m", fieldRotationPeriod: "10m"}},
 	} {
-		m := newMount(t)
-		m.role(roles[0])
+		m := mountWithRole(t, roles[0])
 		m.write("roles/pro", roles[1])
 		m.key("acme", nil)
 		if a := m.request(logical.UpdateOperation, "keys/acme", toPro); len(a.warnings) != 1 || !strings.Contains(a.warnings[0], words) {
@@ -133,9 +131,7 @@ func TestAFailedMoveLeavesTheKeyInOneRole(t *testing.T) {
 			t.Errorf("%s: the preview is %s", fault, would)
 		}
 		m.write("incidents/leak", object{fieldRole: other, fieldMode: "end"})
-		if err := m.engineNow().incidents.Work(t.Context(), "leak", 0); err != nil {
-			t.Fatal(err)
-		}
+		stopOn(t, m.engineNow().incidents.Work(t.Context(), "leak", 0))
 		m.wantCodes("VALID", apiKey)
 		m.remove("keys/stays")
 		m.remove("roles/" + other)
@@ -162,9 +158,7 @@ func TestMovesAtTheSameTimeLeaveOneMember(t *testing.T) {
 
 func TestAPatchMergesMapsAndAWriteReplacesThem(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, nil)
 	m.write("webhooks/h", object{fieldURL: "https://hooks.example.com/", fieldEnabled: false})
 	for path, field := range map[string]string{"roles/r": fieldMetadata, "keys/acme": fieldMetadata, "webhooks/h": fieldHookMetadata} {
 		m.write(path, object{field: object{"plan": "basic", "team": "blue"}})

@@ -7,30 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
-// TestIdentifyCountsNoVerification checks that whoever asks for the owner of a key does not change the
-// metrics.
-func TestIdentifyCountsNoVerification(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	apiKey := m.key("acme", nil)
-	m.write("verify", object{fieldAPIKey: apiKey})
-	before := only(m.scrape(), "apikeys_verifications")
-	m.write("identify", object{fieldAPIKey: apiKey})
-	if now := only(m.scrape(), "apikeys_verifications"); now != before {
-		t.Errorf("identify changed the metrics from\n%s\nto\n%s", before, now)
-	}
-}
-
 func TestTheSeriesOfStoredRolesBeginAtZeroAfterAStart(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, nil)
 	m.clock.Advance(time.Minute)
 	m.reopen().shows(`apikeys_verifications_total{code="COMPROMISED",role="r"} 0`, `apikeys_reported_refusals_total{code="COMPROMISED",role="r"} 0`,
 		`apikeys_start_time_seconds 1.76757126e+09`)
@@ -58,6 +40,9 @@ func TestMetricsTellWhatAMountDid(t *testing.T) {
 		object{fieldAPIKey: second[:len(second)-1]},
 		object{}, // not a verification
 	}})
+	before := only(m.scrape(), "apikeys_verifications")
+	m.write("identify", object{fieldAPIKey: second})
+	wantEqual(t, "verifications after identify", only(m.scrape(), "apikeys_verifications"), before)
 	m.clock.Advance(30 * time.Second)
 	m.shows(
 		`apikeys_verifications_total{code="VALID",role="trading"} 3`,
@@ -112,9 +97,7 @@ func TestMetricsTellHowLateDueWorkIs(t *testing.T) {
 
 func TestMetricsAreAnsweredWhereRolloversCannotBeListed(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	storage := storetest.NewFaulty(memory)
-	m := newMountOn(t, memory, storage, clock.NewManual(epoch))
+	m, storage := faultyMount(t)
 	storage.Inject(storetest.Fault{At: 1, Rest: true})
 	text := m.scrape()
 	if strings.Contains(text, "apikeys_rollovers{") || !strings.Contains(text, "apikeys_build_info{") {

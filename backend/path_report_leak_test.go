@@ -14,18 +14,22 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 )
 
+// withoutToken makes a request without a Vault token. address is the one that Vault sees.
+func (m *mount) withoutToken(path, address string, data object) *answer {
+	m.t.Helper()
+	req := m.newRequest(logical.UpdateOperation, path, data)
+	req.DisplayName, req.EntityID, req.ClientTokenAccessor = "", "", ""
+	req.Connection = &logical.Connection{RemoteAddr: address}
+	resp, err := m.HandleRequest(m.t.Context(), req)
+	return m.answer(req, resp, err)
+}
+
 // report sends a report of a leak without a Vault token, and lets the second pass that each
 // answer takes.
 func (m *mount) report(address string, data object) *answer {
 	m.t.Helper()
-	req := m.newRequest(logical.UpdateOperation, "report-leak", overTheWire(m.t, data))
-	req.DisplayName, req.EntityID, req.ClientTokenAccessor = "", "", ""
-	req.Connection = &logical.Connection{RemoteAddr: address}
 	done := make(chan *answer)
-	go func() {
-		resp, err := m.HandleRequest(m.t.Context(), req)
-		done <- m.answer(req, resp, err)
-	}()
+	go func() { done <- m.withoutToken("report-leak", address, overTheWire(m.t, data)) }()
 	for {
 		select {
 		case a := <-done:
@@ -57,11 +61,7 @@ func (m *mount) reportFrom(address, presented string) *answer {
 	m.t.Helper()
 	m.Backend.clock = hurried{m.clock}
 	defer func() { m.Backend.clock = m.clock }()
-	req := m.newRequest(logical.UpdateOperation, "report-leak", object{"tokens": presented, "source": "a scanner"})
-	req.DisplayName, req.EntityID, req.ClientTokenAccessor = "", "", ""
-	req.Connection = &logical.Connection{RemoteAddr: address}
-	resp, err := m.HandleRequest(m.t.Context(), req)
-	return m.answer(req, resp, err)
+	return m.withoutToken("report-leak", address, object{"tokens": presented, "source": "a scanner"})
 }
 
 // TestAReportDoesWhatTheRoleSays checks what a report does for each leak_response.
@@ -69,18 +69,22 @@ func TestAReportDoesWhatTheRoleSays(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		response, code, state string
-		successor             bool
+		successors            int
+		imported              bool
 	}{
-		{"rotate", "COMPROMISED", "waiting", true},
-		{"revoke", "COMPROMISED", "waiting", false},
-		{"alert", "VALID", "decide", false},
+		{"rotate", "COMPROMISED", "waiting", 1, false},
+		{"revoke", "COMPROMISED", "waiting", 0, false},
+		{"alert", "VALID", "decide", 0, false},
+		{"revoke", "VALID", "decide", 0, true}, // it may have been guessed
 	} {
 		t.Run(tt.response, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
+			m, leaked := mountWithAcme(t, object{"leak_response": tt.response})
 			m.write("config", object{"report_leak": true})
-			m.role(object{"leak_response": tt.response})
-			leaked := m.key("acme", nil)
+			if tt.imported {
+				leaked = "an-imported-key-0123456789"
+				m.key("brought", object{fieldImportKey: leaked})
+			}
 			before := m.memory.Clone()
 			data := object{"tokens": leaked + "\n" + leaked, "source": "a scanner", "url": "https://example.com/a?b=c"}
 			for i := range 2 { // the second report opens nothing new
@@ -92,32 +96,15 @@ func TestAReportDoesWhatTheRoleSays(t *testing.T) {
 			if len(ids) != 1 {
 				t.Fatalf("the incidents are %v", ids)
 			}
-			i := m.read("incidents/" + ids[0])
-			if code := m.code(leaked); code != tt.code || i["state"] != tt.state || i["source"] != "a scanner" || (number(t, i["successors"]) == 1) != tt.successor {
-				t.Errorf("the reported key is %s, and the incident %v", code, i)
-			}
+			wantValues(t, "the incident", m.read("incidents/"+ids[0]), object{"state": tt.state, "source": "a scanner", "successors": tt.successors})
+			m.wantCodes(tt.code, leaked)
 			if before.Len() >= m.memory.Len() {
 				t.Error("nothing was stored")
 			}
+			m.reportNow(leaked) // it is counted even if the key has ended
+			m.engineTick()
+			wantEqual(t, "reports", m.read("incidents/" + ids[0])["reports"], 3)
 		})
-	}
-}
-
-// TestAReportOfAnImportedKeyWaitsForAPerson checks that the report of an imported key ends
-// nothing by itself, because its token may have been guessed.
-func TestAReportOfAnImportedKeyWaitsForAPerson(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.write("config", object{"report_leak": true})
-	m.role(object{"leak_response": "revoke"})
-	brought := m.secret("an-imported-key-0123456789")
-	m.write("keys/acme", object{fieldRole: "r", fieldImportKey: brought})
-	m.report("198.51.100.7", object{"tokens": []any{brought}})
-	if code := m.code(brought); code != "VALID" {
-		t.Errorf("a stranger's report has made an imported key %s", code)
-	}
-	if ids := m.list("incidents/", nil); len(ids) != 1 || m.read("incidents/" + ids[0])["state"] != "decide" {
-		t.Errorf("the incidents are %v", ids)
 	}
 }
 
@@ -125,9 +112,7 @@ func TestAReportOfAnImportedKeyWaitsForAPerson(t *testing.T) {
 // change nothing.
 func TestBadReports(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	leaked := m.key("acme", nil)
+	m, leaked := mountWithAcme(t, nil)
 	if a := m.report("198.51.100.7", object{"tokens": leaked}); a.status != http.StatusNotFound {
 		t.Errorf("a report is taken without report_leak: %v", a)
 	}
@@ -144,7 +129,7 @@ func TestBadReports(t *testing.T) {
 		"101 tokens":       {object{"tokens": many}, http.StatusBadRequest},
 		"1 MB":             {object{"tokens": strings.Repeat("x", 1<<20)}, http.StatusBadRequest},
 		"binary":           {object{"tokens": "\x00\x01\xff"}, http.StatusOK},
-		"another mount's":  {object{"tokens": newMount(t).withKey()}, http.StatusOK},
+		"another mount's":  {object{"tokens": unknownTokens(t, 1)[0]}, http.StatusOK},
 		"a page of no web": {object{"tokens": leaked, "url": "javascript:alert(1)"}, http.StatusBadRequest},
 		"a long url":       {object{"tokens": leaked, "url": "https://example.com/" + strings.Repeat("a", 512)}, http.StatusBadRequest},
 		"two lines":        {object{"tokens": leaked, "source": "a\nb"}, http.StatusBadRequest},
@@ -175,12 +160,10 @@ func TestBadReports(t *testing.T) {
 // end even if the same report has more unknown tokens than one address may look up.
 func TestAKnownKeyInAReportNeedNotWaitForTheOthers(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
+	m := mountWithRole(t, object{"leak_response": "revoke"})
 	m.write("config", object{"report_leak": true, "leak_rate": 5})
-	m.role(object{"leak_response": "revoke"})
 	m.key("brought", object{"import_key": "legacy-token-0123456789"}) // with an import, each unknown token costs two lookups
-	leaked, other := m.key("acme", nil), newMount(t)
-	other.role(nil)
+	leaked, other := m.key("acme", nil), mountWithRole(t, nil)
 	tokens := []any{leaked}
 	for i := range 12 {
 		tokens = append(tokens, other.key(fmt.Sprint("key-", i), nil))
@@ -192,32 +175,5 @@ func TestAKnownKeyInAReportNeedNotWaitForTheOthers(t *testing.T) {
 	if a := m.report("198.51.100.8", object{"tokens": append([]any{next}, tokens[6:]...)}); a.status != http.StatusTooManyRequests {
 		t.Errorf("more unknown tokens than an address may send are answered %v", a)
 	}
-	for _, token := range []string{leaked, next} {
-		if code := m.code(token); code != "COMPROMISED" {
-			t.Errorf("a key that was reported among others is %s", code)
-		}
-	}
-}
-
-// TestRepeatedReportsAreCounted checks that reports of the same key are counted, even after
-// it has ended.
-func TestRepeatedReportsAreCounted(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.write("config", object{"report_leak": true})
-	m.role(object{"leak_response": "rotate"})
-	leaked := m.key("acme", nil)
-	for range 3 {
-		m.reportNow(leaked)
-	}
-	m.engineTick()
-	if i := m.read("incidents/" + m.list("incidents/", nil)[0]); number(t, i["reports"]) != 3 {
-		t.Errorf("after three reports the incident counts %v", i["reports"])
-	}
-}
-
-// withKey makes a key and returns its token.
-func (m *mount) withKey() string {
-	m.role(nil)
-	return m.key("other", nil)
+	m.wantCodes("COMPROMISED COMPROMISED", leaked, next)
 }

@@ -3,40 +3,37 @@
 package backend
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/vault/sdk/logical"
-
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
+
+// warnsOf makes a request that must succeed with a warning that has these words, or without any if they are "".
+func (m *mount) warnsOf(op logical.Operation, path string, data object, words string) {
+	m.t.Helper()
+	a := m.request(op, path, data)
+	if got := strings.Join(a.warnings, "; "); a.status >= 300 || (words == "") != (got == "") || !strings.Contains(got, words) {
+		m.t.Errorf("%s with %v answers %s, want the warning %q", path, data, a, words)
+	}
+}
 
 // TestWhoShortensAnOverlapIsToldForHowManyKeys checks that only a shorter overlap gives a
 // warning, and that it says for how many keys.
 func TestWhoShortensAnOverlapIsToldForHowManyKeys(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "48h"})
-	write := func(data object, want string) {
-		t.Helper()
-		a := m.request(logical.PatchOperation, "roles/r", data)
-		if got := strings.Join(a.warnings, "; "); (want == "") != (got == "") || !strings.Contains(got, want) {
-			t.Errorf("a write of %v warns %q, want %q", data, got, want)
-		}
-	}
-	write(object{"overlap_period": "47h"}, "")
+	m := mountWithRole(t, object{"overlap_period": "48h"})
+	m.warnsOf(logical.PatchOperation, "roles/r", object{"overlap_period": "47h"}, "")
 	m.key("acme", nil)
-	write(object{"overlap_period": "46h"}, "now 46h0m0s instead of 47h0m0s, for 1 key of")
+	m.warnsOf(logical.PatchOperation, "roles/r", object{"overlap_period": "46h"}, "now 46h0m0s instead of 47h0m0s, for 1 key of")
 	_, _, lease := m.leased(m.request(logical.ReadOperation, "creds/r", nil))
-	write(object{"overlap_period": nil}, "now 24h0m0s instead of 46h0m0s, for 2 keys of")
+	m.warnsOf(logical.PatchOperation, "roles/r", object{"overlap_period": nil}, "now 24h0m0s instead of 46h0m0s, for 2 keys of")
 	m.endLease(lease)
-	write(object{"overlap_period": 0}, "now 0s instead of 24h0m0s, for 1 key of")
-	write(object{"overlap_period": 0}, "")
-	write(object{"overlap_period": "1h"}, "")
-	write(object{"rollback_window": "1h"}, "")
+	m.warnsOf(logical.PatchOperation, "roles/r", object{"overlap_period": 0}, "now 0s instead of 24h0m0s, for 1 key of")
+	m.warnsOf(logical.PatchOperation, "roles/r", object{"overlap_period": 0}, "")
+	m.warnsOf(logical.PatchOperation, "roles/r", object{"overlap_period": "1h"}, "")
+	m.warnsOf(logical.PatchOperation, "roles/r", object{"rollback_window": "1h"}, "")
 }
 
 // TestCountingTheKeysOfARoleIsBounded checks that the warning counts at most 100 keys, and
@@ -44,13 +41,8 @@ func TestWhoShortensAnOverlapIsToldForHowManyKeys(t *testing.T) {
 func TestCountingTheKeysOfARoleIsBounded(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{100, 101, 900} {
-		memory := storetest.NewMemory()
-		counting := storetest.NewCounting(memory)
-		m := newMountOn(t, memory, counting, clock.NewManual(epoch))
-		m.role(object{"overlap_period": "48h"})
-		for i := range n {
-			m.key(fmt.Sprintf("k%d", i), nil)
-		}
+		m, counting := mountThatCounts(t, object{"overlap_period": "48h"})
+		m.numberedKeys(n)
 		m = m.reopen()
 		counting.Reset()
 		a := m.request(logical.PatchOperation, "roles/r", object{"overlap_period": "1h"})
@@ -71,31 +63,26 @@ func TestCountingTheKeysOfARoleIsBounded(t *testing.T) {
 // older than that, and that nothing is said if none is.
 func TestWhoShortensThePeriodIsToldWhatRotatesNow(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	m.key("old", nil)
 	m.key("older", nil)
 	m.clock.Advance(10 * 24 * time.Hour)
 	m.key("new", nil)
-	for _, tc := range []struct {
-		period, want string
-	}{{"90d", ""}, {"5d", "2 keys of this role had their last rotation so long ago that they rotate now"}, {"4d", ""}, {"0", ""}} {
-		a := m.request(logical.PatchOperation, "roles/r", object{"rotation_period": tc.period})
-		if got := strings.Join(a.warnings, "; "); (tc.want == "") != (got == "") || !strings.Contains(got, tc.want) {
-			t.Errorf("rotation_period=%s warns %q, want %q", tc.period, got, tc.want)
-		}
+	patch := func(period, words string) {
+		m.warnsOf(logical.PatchOperation, "roles/r", object{"rotation_period": period}, words)
 	}
+	patch("90d", "")
+	patch("5d", "2 keys of this role had their last rotation so long ago that they rotate now")
+	patch("4d", "")
+	patch("0", "")
 }
 
 // TestARoleSaysWhatAChangeLeavesAsItIs checks that a write of a setting for new versions says how many
 // keys have one that it does not concern.
 func TestARoleSaysWhatAChangeLeavesAsItIs(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	if a := m.request(logical.PatchOperation, "roles/r", object{"version_ttl": "40d"}); len(a.warnings) > 0 {
-		t.Errorf("without keys the answer is %s", a)
-	}
+	m := mountWithRole(t, nil)
+	m.warnsOf(logical.PatchOperation, "roles/r", object{"version_ttl": "40d"}, "") // it has no keys
 	key := m.key("acme", nil)
 	m.wantWarning(m.request(logical.PatchOperation, "roles/r", object{"version_ttl": "30d"}), "of 1 key of this role, keep the end that they have")
 	m.wantWarning(m.request(logical.PatchOperation, "roles/r", object{"retrievable": false}), "of 1 key of this role stay stored and readable")
@@ -104,7 +91,5 @@ func TestARoleSaysWhatAChangeLeavesAsItIs(t *testing.T) {
 		t.Error("the warnings are wrong")
 	}
 	m.rotate("acme", nil)
-	if a := m.request(logical.PatchOperation, "roles/r", object{"retrievable": false}); len(a.warnings) > 0 {
-		t.Errorf("without a change the answer is %s", a)
-	}
+	m.warnsOf(logical.PatchOperation, "roles/r", object{"retrievable": false}, "") // it is no change
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"regexp"
 	"slices"
@@ -86,44 +87,18 @@ func shown(pattern string) string {
 
 func TestPathsAreThosePublished(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	var local []string
-	seen := map[string]bool{}
-	for _, path := range m.Paths {
+	var names []string
+	for _, path := range newMount(t).Paths {
 		name := shown(path.Pattern)
-		seen[name] = true
-		ops := published[name]
-		if ops == nil {
-			t.Errorf("%s is not published", name)
-		}
+		names = append(names, name)
+		wantEqual(t, name, slices.Sorted(maps.Keys(path.Operations)), slices.Sorted(slices.Values(published[name])))
 		for op, handler := range path.Operations {
-			if !slices.Contains(ops, op) {
-				t.Errorf("%s of %s is not published", op, name)
-			}
-			standby, secondary := handler.Properties().ForwardPerformanceStandby, handler.Properties().ForwardPerformanceSecondary
-			if standby != secondary {
-				t.Errorf("%s of %s is forwarded by one kind of node only", op, name)
-			}
-			if !standby {
-				local = append(local, fmt.Sprintf("%s %s", op, name))
-			}
-		}
-		for _, op := range ops {
-			if path.Operations[op] == nil {
-				t.Errorf("%s has no %s", name, op)
-			}
+			what, props := fmt.Sprintf("%s %s", op, name), handler.Properties()
+			wantEqual(t, what+" is forwarded by a standby", props.ForwardPerformanceStandby, !slices.Contains(plainReads, what))
+			wantEqual(t, what+" is forwarded by a secondary", props.ForwardPerformanceSecondary, props.ForwardPerformanceStandby)
 		}
 	}
-	for name := range published {
-		if !seen[name] {
-			t.Errorf("there is no path %s", name)
-		}
-	}
-	slices.Sort(local)
-	want := slices.Sorted(slices.Values(plainReads))
-	if !slices.Equal(local, want) {
-		t.Errorf("not forwarded are\n%q, want\n%q", local, want)
-	}
+	wantEqual(t, "paths", slices.Sorted(slices.Values(names)), slices.Sorted(maps.Keys(published)))
 }
 
 func TestPathsExplainThemselves(t *testing.T) {
@@ -214,9 +189,7 @@ func TestAStandbyForwardsAllButPlainReads(t *testing.T) {
 	for _, state := range []consts.ReplicationState{consts.ReplicationPerformanceStandby, consts.ReplicationPerformanceSecondary} {
 		standby := newIdleMount(t, m.memory, m.storage, m.clock)
 		standby.view.ReplicationStateVal = state
-		if err := standby.Initialize(t.Context(), &logical.InitializationRequest{Storage: m.storage}); err != nil {
-			t.Fatal(err)
-		}
+		stopOn(t, standby.Initialize(t.Context(), &logical.InitializationRequest{Storage: m.storage}))
 		before := m.snapshot()
 		for _, path := range standby.Paths {
 			for op := range path.Operations {
@@ -241,17 +214,13 @@ func TestAStandbyOfAMountThatWasNeverUsedStarts(t *testing.T) {
 	memory := storetest.NewMemory()
 	standby := newIdleMount(t, memory, memory, clock.NewManual(epoch))
 	standby.view.ReplicationStateVal = consts.ReplicationPerformanceStandby
-	if err := standby.Initialize(t.Context(), &logical.InitializationRequest{Storage: memory}); err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, standby.Initialize(t.Context(), &logical.InitializationRequest{Storage: memory}))
 	if memory.Len() != 0 {
 		t.Error("a standby wrote to storage")
 	}
 	// The same process becomes the active node.
 	standby.view.ReplicationStateVal = 0
-	if err := standby.PeriodicFunc(t.Context(), &logical.Request{Storage: memory}); err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, standby.PeriodicFunc(t.Context(), &logical.Request{Storage: memory}))
 	standby.role(nil)
 	standby.wantCodes("VALID", standby.key("acme", nil))
 }
@@ -260,9 +229,7 @@ func TestOperationsHaveNamesOfTheirOwnInOpenAPI(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
 	resp, err := m.HandleRequest(t.Context(), m.newRequest(logical.HelpOperation, "", nil))
-	if err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, err)
 	doc, ok := resp.Data["openapi"].(*framework.OASDocument)
 	if !ok {
 		t.Fatalf("no OpenAPI document but %T", resp.Data["openapi"])
@@ -284,32 +251,17 @@ func TestOperationsHaveNamesOfTheirOwnInOpenAPI(t *testing.T) {
 	}
 }
 
-func TestInfo(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	info := m.read("info")
-	if info["version"] != version.Version || info["commit"] != version.Commit || number(t, info["schema"]) != 1 {
-		t.Errorf("info is %v", info)
-	}
-	if m.RunningVersion != version.Version {
-		t.Errorf("the running version is %q", m.RunningVersion)
-	}
-}
-
 // locked is the storage of a plugin that was started after Vault was unsealed.
 type locked struct{ logical.Storage }
 
 func (locked) Put(context.Context, *logical.StorageEntry) error { return logical.ErrSetupReadOnly }
 func (locked) Delete(context.Context, string) error             { return logical.ErrSetupReadOnly }
 
-func TestInfoSaysThatNothingCanBeStored(t *testing.T) {
+func TestInfoSaysWhatRunsAndWhetherItCanStore(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	key := m.key("acme", nil)
-	if m.read("info")["read_only"] != false {
-		t.Error("info says that a mount is read-only that is not")
-	}
+	m, key := mountWithAcme(t, nil)
+	wantValues(t, "info", m.read("info"), object{"version": version.Version, "commit": version.Commit, "schema": 1, "read_only": false})
+	wantEqual(t, "the running version", m.RunningVersion, version.Version)
 	m.storage = locked{m.memory}
 	m = m.reopen()
 	m.wantCodes("VALID", key)

@@ -59,9 +59,7 @@ func TestARedirectedWebhookNamesWhatPoliciesRestrict(t *testing.T) {
 
 func TestARequestIDGivesItsKeyOnlyToItsCaller(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, nil)
 	ask := object{"request_id": "build-4711"}
 	made := m.rotate("acme", ask)
 	m = m.reopen()
@@ -80,9 +78,8 @@ func TestARequestIDGivesItsKeyOnlyToItsCaller(t *testing.T) {
 func TestTheLimitOfReportsConfirmsNoGuess(t *testing.T) {
 	t.Parallel()
 	statuses := func(guess string, before int) (all []int) {
-		m := newMount(t)
+		m := mountWithRole(t, nil)
 		m.write("config", object{"report_leak": true, "leak_rate": 3})
-		m.role(nil)
 		m.key("weak", object{fieldImportKey: weakImport})
 		m.key("commas", object{fieldImportKey: weakImport + "," + weakImport})
 		generated := m.key("acme", nil)
@@ -111,8 +108,7 @@ func TestTheLimitOfReportsConfirmsNoGuess(t *testing.T) {
 
 func TestTheLimitOfHoldersConfirmsNoGuess(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"self_rotation": true})
+	m := mountWithRole(t, object{"self_rotation": true})
 	m.key("weak", object{fieldImportKey: weakImport})
 	m.unknownKeys = newUnknownKeyLimiter(m.clock, 1, 1)
 	for _, guess := range []string{weakImport, "winter2019winter2019"} {
@@ -127,9 +123,7 @@ func TestNoErrorRepeatsAKeyFromAnotherField(t *testing.T) {
 	t.Parallel()
 	const imported = "5f4dcc3b5aa765d61d8327deb882cf99"
 	generated, err := token.New(rand.Reader, token.Format{}, "0123456789ab")
-	if err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, err)
 	cutOff := generated[:len(generated)-1]
 	complete := []object{{}, {fieldRole: "r"}, {"mode": "decide"}, {"url": "https://hook.invalid/", fieldEnabled: false}}
 	for _, path := range newMount(t).Paths {
@@ -157,9 +151,8 @@ func TestNoErrorRepeatsAKeyFromAnotherField(t *testing.T) {
 
 func TestAKeyInAReasonOrAReportIsMasked(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
+	m := mountWithRole(t, nil)
 	m.write("config", object{"report_leak": true})
-	m.role(nil)
 	key := m.key("acme", nil) // at the end, storage is searched for it
 	m.report("198.51.100.7", object{"tokens": key, "source": key, "url": "https://example.com/?api_key=" + key})
 	m.rotate("acme", object{fieldReason: "found " + key + " in a log"})
@@ -171,8 +164,7 @@ func TestAKeyInAReasonOrAReportIsMasked(t *testing.T) {
 
 func TestAnImportedKeyCannotBeGuessedFromItsFingerprint(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.key("weak", object{fieldImportKey: weakImport, fieldImportPrevious: []any{weakImport + "-old"}})
 	generated := m.rotate("weak", nil)
 	seen := map[any]bool{}
@@ -186,8 +178,7 @@ func TestAnImportedKeyCannotBeGuessedFromItsFingerprint(t *testing.T) {
 
 func TestIdentifyLimitsGuesses(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.key("weak", object{fieldImportKey: weakImport})
 	generated := m.key("acme", nil)
 	for i := range guessBurst {

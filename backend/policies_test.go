@@ -30,9 +30,7 @@ import (
 func TestPoliciesLeadToWhatTheDocsSay(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/explanation/security.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, err)
 	files, err := filepath.Glob("../docs/policies/*.hcl")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no policies: %v", err)
@@ -45,9 +43,7 @@ func TestPoliciesLeadToWhatTheDocsSay(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var p examplePolicy
-			if err := hclsimple.DecodeFile(file, nil, &p); err != nil {
-				t.Fatal(err)
-			}
+			stopOn(t, hclsimple.DecodeFile(file, nil, &p))
 			w := newPolicyWalk(t, &p)
 			w.from(w.start, nil, nil)
 			w.guess()
@@ -64,9 +60,7 @@ func TestPoliciesLeadToWhatTheDocsSay(t *testing.T) {
 		t.Parallel()
 		var p examplePolicy
 		rule := regexp.MustCompile(`(?s)path "apikeys/roles/\+/rotate".*?\n}`).Find(page)
-		if err := hclsimple.Decode("security.hcl", rule, nil, &p); err != nil {
-			t.Fatal(err)
-		}
+		stopOn(t, hclsimple.Decode("security.hcl", rule, nil, &p))
 		w := newPolicyWalk(t, &p)
 		if w.from(w.start, nil, nil); w.walks == 0 || len(w.found) > 0 {
 			t.Errorf("in %d walks, the rule for a pipeline leads to %v", w.walks, w.found)

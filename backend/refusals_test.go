@@ -16,11 +16,7 @@ import (
 func (m *mount) refusedClients() string {
 	m.t.Helper()
 	var all []string
-	keys, ok := m.read("refusals")["keys"].([]any)
-	if !ok {
-		m.t.Fatal("refusals answers no keys")
-	}
-	for _, one := range keys {
+	for _, one := range list(m.t, m.read("refusals")["keys"]) {
 		k := aMap(m.t, one)
 		text := fmt.Sprint(k[fieldName], " ", k["code"], " by ", k["refused_by"])
 		for _, field := range []string{fieldSourceIP, fieldScopes} {
@@ -58,15 +54,10 @@ func TestARefusedClientIsNamedUntilItIsHelped(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(object{"scopes": "a:*"})
-			v1 := m.key("acme", nil)
+			m, v1 := mountWithAcme(t, object{"scopes": "a:*"})
 			m.key("globex", nil)
 			tc.refuse(m)
-			ask := object{"api_key": v1, "source": "eu"}
-			for field, value := range tc.ask {
-				ask[field] = value
-			}
+			ask := join2(object{"api_key": v1, "source": "eu"}, tc.ask)
 			if got := m.refusedClients(); got != "" {
 				t.Errorf("nobody has asked, and refused is %s", got)
 			}
@@ -77,14 +68,14 @@ func TestARefusedClientIsNamedUntilItIsHelped(t *testing.T) {
 				t.Errorf("refused is %q, want %q", got, "acme "+tc.want)
 			}
 			code := strings.Fields(tc.want)[0]
-			if r := aMap(t, aMap(t, m.write("identify", object{"name": "acme"})["refusals"])[code]); r["standing"] != true || r["source"] != "eu" {
+			if r := m.refusalOfAcme(code); r["standing"] != true || r["source"] != "eu" {
 				t.Errorf("identify answers %v", r)
 			}
 			tc.mend(m)
 			if got := m.refusedClients(); got != "" {
 				t.Errorf("it is mended, and refused is %s", got)
 			}
-			if r := aMap(t, aMap(t, m.write("identify", object{"name": "acme"})["refusals"])[code]); r["standing"] != false {
+			if r := m.refusalOfAcme(code); r["standing"] != false {
 				t.Errorf("it is mended, and identify answers %v", r)
 			}
 		})
@@ -97,8 +88,7 @@ func TestARefusedClientIsNamedUntilItIsHelped(t *testing.T) {
 func TestAKeyThatIsDisabledLaterRefusesNobodyYet(t *testing.T) {
 	t.Parallel()
 	for mended, want := range map[bool]string{true: "", false: "acme DISABLED by [key] 192.0.2.7"} {
-		m := newMount(t)
-		m.role(nil)
+		m := mountWithRole(t, nil)
 		v1 := m.key("acme", object{"bound_cidrs": "10.0.0.0/8"})
 		m.verdict(v1, object{"source_ip": "192.0.2.7"})
 		if mended {
@@ -115,8 +105,7 @@ func TestAKeyThatIsDisabledLaterRefusesNobodyYet(t *testing.T) {
 // its version ends in the same millisecond. The times of a key have no smaller unit.
 func TestAnEndInTheSameMillisecondIsNotTheReason(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": "a:*"})
+	m := mountWithRole(t, object{"scopes": "a:*"})
 	v1 := m.key("acme", object{"scopes": "a:read"})
 	m.clock.Advance(500 * time.Microsecond)
 	m.verdict(v1, object{"scopes": "a:write"})
@@ -131,9 +120,7 @@ func TestAnEndInTheSameMillisecondIsNotTheReason(t *testing.T) {
 // listed for a day if another one at the same source was refused after that.
 func TestAClientThatTookTheNewKeyIsHelped(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, nil)
 	v2 := m.rotate("acme", nil)
 	m.write("revoke/acme", object{"version": 1})
 	for range 3 {
@@ -154,9 +141,7 @@ func TestAClientThatTookTheNewKeyIsHelped(t *testing.T) {
 // for a day. The request reads only the keys that were refused.
 func TestWhatVerifiersRefuseIsNamedToo(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": "a:*"})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"scopes": "a:*"})
 	m.key("globex", nil)
 	m.key("hooli", nil)
 	report := m.reports()

@@ -10,7 +10,6 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
@@ -70,11 +69,7 @@ func TestARepeatedChangeIsMadeOnce(t *testing.T) {
 	for name, sc := range changes() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			base := &cutWorld{}
-			memory := storetest.NewMemory()
-			base.faulty = storetest.NewFaulty(memory)
-			base.mount = newMountOn(t, memory, base.faulty, clock.NewManual(epoch))
-			base.still()
+			base := worldForRepeats(t)
 			sc.prepare(base)
 			send := func(w *cutWorld) *answer {
 				w.requestID = id
@@ -125,9 +120,7 @@ func TestARepeatedRequestForAWebhookIsAnsweredItsSecret(t *testing.T) {
 // changed it, because somebody else had just created it. Its repetition is answered alike.
 func TestARepeatedCreationOfAKeyThatExistsIsAChange(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, nil)
 	for range 2 {
 		m = m.reopen()
 		m.requestID = "late"
@@ -143,21 +136,14 @@ func TestARepeatedCreationOfAKeyThatExistsIsAChange(t *testing.T) {
 // former version did not store which versions a request had ended.
 func TestARevocationIsRepeatedAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, nil)
 	m.requestID = "cut off"
 	revoke := object{fieldVersion: 1, fieldRotate: true}
 	want := m.write("revoke/acme", revoke)["revoked"]
 	path := "key/" + m.keyID("acme")
-	entry, err := m.memory.Get(t.Context(), path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	former := strings.Replace(string(entry.Value), `"retired":[1]`, `"retired":null`, 1)
-	if err := m.memory.Put(t.Context(), &logical.StorageEntry{Key: path, Value: []byte(former)}); err != nil || former == string(entry.Value) {
-		t.Fatalf("the stored request is not changed: %v", err)
-	}
+	stored := m.snapshot()[path]
+	wantMention(t, "the stored request", stored, `"retired":[1]`)
+	m.put(path, []byte(strings.Replace(stored, `"retired":[1]`, `"retired":null`, 1)))
 	m = m.reopen()
 	m.requestID = "cut off"
 	if got := m.write("revoke/acme", revoke)["revoked"]; got == nil || !same(got, want) {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/jobs"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
@@ -50,9 +49,18 @@ func repeats() map[string]repeated {
 		"read creds":                     {leasedKey, read, to("creds/r"), nil, "active", nil},
 		"read creds kept nowhere":        {then(leasedKey, must(post("roles/r", object{"retrievable": false}))), read, to("creds/r"), nil, "active", nil},
 		"rotate a lease":                 {leasedKey, update, leased, nil, "retiring active", nil},
+		"rotate a lease kept nowhere":    {then(leasedKey, must(post("roles/r", object{"retrievable": false}))), update, leased, nil, "retiring active", nil},
 		"redeem a claim":                 {claimable, update, to("claim"), object{"code": keptCode}, "active", nil},
 		"redeem a claim, stored nowhere": {handedOver, update, to("claim"), object{"code": keptCode}, "active", nil},
 	}
+}
+
+// worldForRepeats returns an empty world that does nothing in the background.
+func worldForRepeats(t *testing.T) *cutWorld {
+	t.Helper()
+	m, faulty := faultyMount(t)
+	m.still()
+	return &cutWorld{mount: m, faulty: faulty}
 }
 
 func claimable(w *cutWorld) {
@@ -72,11 +80,7 @@ func TestARepeatedRequestIsAnsweredWhatTheFirstMade(t *testing.T) {
 	for name, sc := range repeats() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			base := &cutWorld{}
-			memory := storetest.NewMemory()
-			base.faulty = storetest.NewFaulty(memory)
-			base.mount = newMountOn(t, memory, base.faulty, clock.NewManual(epoch))
-			base.still()
+			base := worldForRepeats(t)
 			sc.prepare(base)
 			base.tokens = slices.Sorted(maps.Keys(base.secrets))
 			keys := len(base.memory.Paths("key/"))
@@ -143,11 +147,7 @@ func (sc repeated) check(t *testing.T, when string, w *cutWorld, keys int) {
 // rotated once.
 func TestARepeatedRotationOfARoleIsAnsweredItsJob(t *testing.T) {
 	t.Parallel()
-	base := &cutWorld{}
-	memory := storetest.NewMemory()
-	base.faulty = storetest.NewFaulty(memory)
-	base.mount = newMountOn(t, memory, base.faulty, clock.NewManual(epoch))
-	base.still()
+	base := worldForRepeats(t)
 	several(base)
 	begun := 0
 	for fault := range storetest.AtEach(lostWrites...) {
@@ -189,9 +189,7 @@ func TestARepeatedRotationOfARoleIsAnsweredItsJob(t *testing.T) {
 // for a repetition, however similar they are, and that old ids are dropped.
 func TestAnotherRequestIsNoRepetition(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "max_accepted_versions": 16, "max_versions": 20, "ttl": "1h"})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"overlap_period": "1h", "max_accepted_versions": 16, "max_versions": 20, "ttl": "1h"})
 	for i := range 12 {
 		m.requestID = fmt.Sprintf("request-%d", i)
 		first, again := m.rotate("acme", nil), m.rotate("acme", nil)

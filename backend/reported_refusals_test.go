@@ -48,9 +48,7 @@ func alarms(history []keyring.Event) (found []string, staleUses int) {
 func (m *mount) stored(id string) *keyring.Key {
 	m.t.Helper()
 	k, err := m.engineNow().store.Key(m.t.Context(), id)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	stopOn(m.t, err)
 	return k
 }
 
@@ -90,9 +88,7 @@ func TestWhatTheEdgeRefusesRaisesTheAlarmsOfVerify(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(object{"overlap_period": "10h", "version_ttl": "22h"})
-			m.key("acme", nil)
+			m, _ := mountWithAcme(t, object{"overlap_period": "10h", "version_ttl": "22h"})
 			if name != "retired by its age" {
 				m.rotate("acme", object{"overlap_period": "20h"})
 			}
@@ -142,9 +138,7 @@ func TestWhatTheEdgeRefusesRaisesTheAlarmsOfVerify(t *testing.T) {
 // client still uses a version that version_ttl has ended.
 func TestTheUseOfAVersionThatReachedItsAgeRaisesAnAlarm(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "10m", "version_ttl": "30m", "ttl": "30m", "max_ttl": "1h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "10m", "version_ttl": "30m", "ttl": "30m", "max_ttl": "1h"})
 	leased, leasedID, _ := m.lease()
 	m.pass(2 * time.Hour)
 	for _, presented := range []string{v1, leased} {
@@ -165,9 +159,7 @@ func TestTheUseOfAVersionThatReachedItsAgeRaisesAnAlarm(t *testing.T) {
 // because nothing would ever remove the counts. Alarms are still raised.
 func TestNothingIsCountedOfADeletedKey(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, nil)
 	m.rotate("acme", nil)
 	m.write("revoke/acme", object{fieldVersion: 1, fieldCompromised: true})
 	id := m.keyID("acme")
@@ -204,16 +196,11 @@ func TestNothingIsCountedOfADeletedKey(t *testing.T) {
 // not affected, and nothing is tried for it again and again.
 func TestTheUseOfADamagedKeyIsCounted(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, nil)
 	m.key("globex", nil)
 	m.rotate("globex", nil)
 	acme, globex := m.keyID("acme"), m.keyID("globex")
-	sound, err := m.memory.Get(t.Context(), "key/"+globex)
-	if err != nil || sound == nil {
-		t.Fatal(sound, err)
-	}
+	sound := m.snapshot()["key/"+globex]
 	m.damage("globex", "{")
 	m = m.reopen()
 	report := m.reports()
@@ -234,24 +221,18 @@ func TestTheUseOfADamagedKeyIsCounted(t *testing.T) {
 		t.Errorf("of the other key %v uses are counted", v["use_count"])
 	}
 	m.pass(3 * time.Minute)
-	if err := m.memory.Put(t.Context(), sound); err != nil {
-		t.Fatal(err)
-	}
+	m.put("key/"+globex, []byte(sound))
 	m = m.reopen()
-	v1 := aMap(t, aMap(t, m.read("usage/globex")["versions"])["1"])
-	eu := aMap(t, aMap(t, v1["sources"])["eu"])
-	if number(t, v1["use_count"]) != 5 || number(t, v1["refused"]) != 2 || number(t, eu["count"]) != 5 {
-		t.Errorf("of the mended key there is %v", v1)
-	}
+	v1 := mapAt(t, m.read("usage/globex"), "versions", "1")
+	wantValues(t, "the mended key", v1, object{"use_count": 5, "refused": 2})
+	wantEqual(t, "its uses in eu", mapAt(t, v1, "sources", "eu")["count"], 5)
 }
 
 // TestAFindingAboutADamagedKeyIsNotToldForEver checks that an anomaly is dropped if the
 // history of its key cannot be read. It would hold up the others.
 func TestAFindingAboutADamagedKeyIsNotToldForEver(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, nil)
 	id := m.keyID("acme")
 	m.damage("acme", "{")
 	m = m.reopen()

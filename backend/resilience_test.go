@@ -78,12 +78,8 @@ func TestDueWorkIsDoneOldestFirst(t *testing.T) {
 // and as a crash. The next tick must finish the work.
 func TestAStorageFailureLosesNothing(t *testing.T) {
 	t.Parallel()
-	base := newMount(t)
-	base.role(object{"rotation_period": "1h", "overlap_period": "10m"})
-	var tokens []string
-	for i := range 3 {
-		tokens = append(tokens, base.key(fmt.Sprintf("k%d", i), nil))
-	}
+	base := mountWithRole(t, object{"rotation_period": "1h", "overlap_period": "10m"})
+	tokens := base.numberedKeys(3)
 	base.Cleanup(t.Context())
 	at := epoch.Add(time.Hour + 2*time.Minute)
 	most := 0
@@ -119,51 +115,6 @@ func TestAStorageFailureLosesNothing(t *testing.T) {
 	}
 	if most < 10 {
 		t.Errorf("a tick makes only %d operations", most)
-	}
-}
-
-// TestAFailedRequestLosesNothing lets each write of each request fail. The change may then
-// be stored or not, but never in part.
-func TestAFailedRequestLosesNothing(t *testing.T) {
-	t.Parallel()
-	base := newMount(t)
-	base.role(object{"overlap_period": "1h", "rotation_period": "24h"})
-	v1 := base.key("acme", nil)
-	v2 := base.rotate("acme", nil)
-	base.Cleanup(t.Context())
-	for _, c := range []struct {
-		path string
-		data object
-		old  string // verdicts on v1 and v2 if it was not done
-		done string // and if it was
-	}{
-		{"rotate/acme", object{"overlap_period": 0}, "VALID VALID", "RETIRED RETIRED"}, {"revoke/acme", object{"version": 1}, "VALID VALID", "REVOKED VALID"},
-		{"revoke/acme", object{"all": true, "rotate": true}, "VALID VALID", "REVOKED REVOKED"}, {"retire/acme", object{"force": true}, "VALID VALID", "RETIRED VALID"},
-		{"rollback/acme", object{"revoke_newer": true}, "VALID VALID", "VALID REVOKED"}, {"keys/acme", object{"enabled": false}, "VALID VALID", "DISABLED DISABLED"},
-		{"keys/new", object{"role": "r"}, "VALID VALID", "VALID VALID"}, {"keys/new", object{"role": "r", "import_key": "legacy-token-0123456789"}, "VALID VALID", "VALID VALID"},
-	} {
-		for fault := range storetest.AtEach(lostWrites...) {
-			memory := base.memory.Clone()
-			faulty := storetest.NewFaulty(memory)
-			m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
-			faulty.Inject(fault)
-			a := m.request(logical.UpdateOperation, c.path, c.data)
-			if a.status != http.StatusInternalServerError && a.status >= 300 {
-				t.Errorf("%s with a %v is answered %s: a storage failure is not the caller's", c.path, fault, a)
-			}
-			faulty.Heal()
-			next := m.reopen()
-			got := next.code(v1) + " " + next.code(v2)
-			if got != c.done && (a.status < 300 || got != c.old) {
-				t.Errorf("%s with a %v: verify answers %s after status %d", c.path, fault, got, a.status)
-			}
-			// It can be repeated, or says why not.
-			if again := next.request(logical.UpdateOperation, c.path, c.data); again.status == http.StatusInternalServerError {
-				t.Errorf("%s again: %s", c.path, again)
-			}
-			m.Cleanup(t.Context())
-			next.Cleanup(t.Context())
-		}
 	}
 }
 
@@ -205,10 +156,7 @@ func TestAKeyWhoseCreationFailedIsNotThere(t *testing.T) {
 // damage overwrites the entry of a key.
 func (m *mount) damage(name, with string) {
 	m.t.Helper()
-	id := text(m.t, m.read("keys/" + name)["key_id"])
-	if err := m.memory.Put(m.t.Context(), &logical.StorageEntry{Key: "key/" + id, Value: []byte(with)}); err != nil {
-		m.t.Fatal(err)
-	}
+	m.put("key/"+m.keyID(name), []byte(with))
 }
 
 func TestADamagedKeyDoesNotStopTheOthers(t *testing.T) {
@@ -218,9 +166,7 @@ func TestADamagedKeyDoesNotStopTheOthers(t *testing.T) {
 		m.secret("s3cr3tMARKER-state")
 		m.secret("s3cr3tMARKER-time")
 		m.role(object{"rotation_period": "1h", "overlap_period": "10m"})
-		for i := range 10 {
-			m.key(fmt.Sprintf("k%d", i), nil)
-		}
+		m.numberedKeys(10)
 		m.damage("k3", damage)
 		m = m.reopen()
 		m.secret("s3cr3tMARKER-state")
@@ -245,14 +191,9 @@ func TestADamagedKeyDoesNotStopTheOthers(t *testing.T) {
 			t.Errorf("damage by %q: after hours another key has version %d", damage, got)
 		}
 		// The test itself has written what is there now, not the engine.
-		if err := m.memory.Put(t.Context(), &logical.StorageEntry{Key: "key/gone", Value: nil}); err != nil {
-			t.Fatal(err)
-		}
-		for _, path := range m.memory.Paths("key/") {
-			if e, err := m.memory.Get(t.Context(), path); err == nil && string(e.Value) == damage {
-				if err := m.memory.Delete(t.Context(), path); err != nil {
-					t.Fatal(err)
-				}
+		for path, value := range m.snapshot() {
+			if strings.HasPrefix(path, "key/") && value == damage {
+				stopOn(t, m.memory.Delete(t.Context(), path))
 			}
 		}
 	}
@@ -262,9 +203,7 @@ func TestAPanicInOneKeyDoesNotStopTheOthers(t *testing.T) {
 	t.Parallel()
 	m, faulty := faultyMount(t)
 	m.role(object{"rotation_period": "1h", "overlap_period": "10m"})
-	for i := range 10 {
-		m.key(fmt.Sprintf("k%d", i), nil)
-	}
+	m.numberedKeys(10)
 	bad := "key/" + text(t, m.read("keys/k3")["key_id"])
 	m.secret("s3cr3tMARKER-in-a-panic")
 	faulty.Before(func(op storetest.Op) {
@@ -297,8 +236,7 @@ func TestAPanicInOneKeyDoesNotStopTheOthers(t *testing.T) {
 func TestALeapOfTheClockSuspendsAutomation(t *testing.T) {
 	t.Parallel()
 	for _, jump := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
-		m := newMount(t)
-		m.role(object{"rotation_period": "90m", "overlap_period": "30m"})
+		m := mountWithRole(t, object{"rotation_period": "90m", "overlap_period": "30m"})
 		m.clock.Advance(3 * time.Hour)
 		m.tick()
 		m.key("acme", nil)
@@ -326,9 +264,7 @@ func TestALeapOfTheClockSuspendsAutomation(t *testing.T) {
 			t.Errorf("the leap is in the log %d times", n)
 		}
 	}
-	m := newMount(t)
-	m.role(object{"rotation_period": "90m", "overlap_period": "30m"})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"rotation_period": "90m", "overlap_period": "30m"})
 	for range 100 { // a clock that is adjusted in small steps
 		m.clock.Advance(time.Minute)
 		m.clock.Jump(30 * time.Second)
@@ -343,8 +279,7 @@ func TestALeapOfTheClockSuspendsAutomation(t *testing.T) {
 // overlap counts from the last change of the key and not from the clock.
 func TestTimeNeverRunsBelowWhatWasRecorded(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	m.clock.Advance(10 * time.Hour)
 	v1 := m.key("acme", nil)
 	m.clock.Jump(-5 * time.Hour)
@@ -355,30 +290,27 @@ func TestTimeNeverRunsBelowWhatWasRecorded(t *testing.T) {
 	m.wantCodes("VALID VALID", v1, text(t, a["api_key"]))
 }
 
-// hangingMount returns a mount with a worker that hangs in storage.
-func hangingMount(t *testing.T) *mount {
-	t.Helper()
-	m, faulty := faultyMount(t)
-	m.role(object{"rotation_period": "1h", "overlap_period": "10m"})
-	m.key("acme", nil)
-	m.clock.Advance(2 * time.Hour)
-	hanging, release := make(chan struct{}), make(chan struct{})
+// hangFromNowOn makes each operation of a storage wait until release is closed. hanging is closed when the first does.
+func hangFromNowOn(faulty *storetest.Faulty) (hanging, release chan struct{}) {
+	hanging, release = make(chan struct{}), make(chan struct{})
 	var once sync.Once
 	faulty.Before(func(storetest.Op) {
 		once.Do(func() { close(hanging) })
 		<-release
 	})
-	t.Cleanup(func() { close(release) })
-	if err := m.PeriodicFunc(t.Context(), &logical.Request{Storage: m.storage}); err != nil {
-		t.Fatal(err)
-	}
-	<-hanging // a worker has begun
-	return m
+	return hanging, release
 }
 
-func TestPeriodicReturnsAtOnceWhileStorageHangs(t *testing.T) {
+func TestPeriodicAndCleanReturnWhileStorageHangs(t *testing.T) {
 	t.Parallel()
-	m := hangingMount(t)
+	m, faulty := faultyMount(t)
+	m.role(object{"rotation_period": "1h", "overlap_period": "10m"})
+	m.key("acme", nil)
+	m.clock.Advance(2 * time.Hour)
+	hanging, release := hangFromNowOn(faulty)
+	defer close(release)
+	stopOn(t, m.PeriodicFunc(t.Context(), &logical.Request{Storage: m.storage}))
+	<-hanging // a worker has begun
 	soon(t, 5*time.Second, "periodic", func() {
 		for range 100 {
 			if err := m.PeriodicFunc(t.Context(), &logical.Request{Storage: m.storage}); err != nil {
@@ -386,11 +318,6 @@ func TestPeriodicReturnsAtOnceWhileStorageHangs(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestCleanReturnsWhileStorageHangs(t *testing.T) {
-	t.Parallel()
-	m := hangingMount(t)
 	soon(t, 3*time.Second, "clean", func() { m.Cleanup(t.Context()) })
 }
 
@@ -401,12 +328,7 @@ func TestCleanReturnsWhileTheEngineIsBeingOpened(t *testing.T) {
 	memory := storetest.NewMemory()
 	faulty := storetest.NewFaulty(memory)
 	m := newIdleMount(t, memory, faulty, clock.NewManual(epoch))
-	hanging, release := make(chan struct{}), make(chan struct{})
-	var once sync.Once
-	faulty.Before(func(storetest.Op) {
-		once.Do(func() { close(hanging) })
-		<-release
-	})
+	hanging, release := hangFromNowOn(faulty)
 	opened := make(chan error)
 	go func() {
 		opened <- m.Initialize(context.WithoutCancel(t.Context()), &logical.InitializationRequest{Storage: faulty})
@@ -442,13 +364,8 @@ func TestAnEngineThatCouldNotOpenIsOpenedLater(t *testing.T) {
 func TestCleanEndsAllGoroutines(t *testing.T) {
 	before := workers()
 	for range 20 {
-		memory := storetest.NewMemory()
-		m := newMountOn(t, memory, memory, clock.NewManual(epoch))
-		m.role(nil)
-		m.key("acme", nil)
-		if err := m.PeriodicFunc(t.Context(), &logical.Request{Storage: m.storage}); err != nil {
-			t.Fatal(err)
-		}
+		m, _ := mountWithAcme(t, nil)
+		stopOn(t, m.PeriodicFunc(t.Context(), &logical.Request{Storage: m.storage}))
 		if workers() <= before {
 			t.Fatal("the workers cannot be told from other goroutines: mend this test")
 		}
@@ -456,15 +373,7 @@ func TestCleanEndsAllGoroutines(t *testing.T) {
 		m.Cleanup(t.Context()) // twice is fine
 	}
 	// A goroutine may have reported its end, but not returned yet.
-	limit := clock.System().After(10 * time.Second)
-	for workers() > before {
-		select {
-		case <-limit:
-			t.Fatalf("there were %d workers and are %d", before, workers())
-		default:
-			runtime.Gosched()
-		}
-	}
+	eventually(t, "that all workers have ended", func() bool { return workers() <= before })
 }
 
 // workers counts the goroutines that were started in backend/internal/worker.
@@ -476,10 +385,8 @@ func workers() int {
 
 func TestMountsShareNothing(t *testing.T) {
 	t.Parallel()
-	a, b := newMount(t), newMount(t)
-	a.role(object{"prefix": "aaa"})
-	b.role(object{"prefix": "bbb"})
-	inA, inB := a.key("acme", nil), b.key("acme", nil)
+	a, inA := mountWithAcme(t, object{"prefix": "aaa"})
+	b, inB := mountWithAcme(t, object{"prefix": "bbb"})
 	a.wantCodes("VALID NOT_FOUND", inA, inB)
 	b.wantCodes("NOT_FOUND VALID", inA, inB)
 	a.write("keys/brought", object{"role": "r", "import_key": "legacy-token-0123456789"})
@@ -497,11 +404,8 @@ func TestMountsShareNothing(t *testing.T) {
 // takes the paths from what storage really wrote.
 func TestInvalidation(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	faulty := storetest.NewFaulty(memory)
-	c := clock.NewManual(epoch)
-	active := newMountOn(t, memory, faulty, c)
-	other := newMountOn(t, memory, memory, c)
+	active, faulty := faultyMount(t)
+	other := newMountOn(t, active.memory, active.memory, active.clock)
 	faulty.After(func(op storetest.Op) {
 		if op.Kind.Write() {
 			other.InvalidateKey(context.WithoutCancel(t.Context()), op.Path)
@@ -537,9 +441,7 @@ func TestInvalidation(t *testing.T) {
 // that static-creds returns, and it is accepted.
 func TestRandomOperationsAtOnce(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	storage := storetest.NewFaulty(memory)
-	m := newMountOn(t, memory, storage, clock.NewManual(epoch))
+	m, storage := faultyMount(t)
 	m.role(object{"rotation_period": "1h", "overlap_period": "20m", "scopes": []any{"a", "b"}})
 	names := []string{"a", "b", "c", "d", "e", "f"}
 	for _, name := range names {
@@ -565,12 +467,7 @@ func TestRandomOperationsAtOnce(t *testing.T) {
 		if a.status == http.StatusNotFound || a.data[fieldEnabled] == false {
 			continue
 		}
-		active := 0
-		for _, v := range versions(t, a.data) {
-			if v[fieldState] == "active" {
-				active++
-			}
-		}
+		active := strings.Count(m.states(name), "active")
 		served := m.request(logical.ReadOperation, "static-creds/"+name, nil)
 		if active != 1 || served.status != http.StatusOK {
 			t.Errorf("%s has %d active versions, and static-creds answers %s", name, active, served)

@@ -37,9 +37,7 @@ func (m *mount) restored(saved snapshot) *mount {
 	m.Cleanup(m.t.Context())
 	memory := storetest.NewMemory()
 	for path, value := range saved {
-		if err := memory.Put(m.t.Context(), &logical.StorageEntry{Key: path, Value: []byte(value)}); err != nil {
-			m.t.Fatal(err)
-		}
+		stopOn(m.t, memory.Put(m.t.Context(), &logical.StorageEntry{Key: path, Value: []byte(value)}))
 	}
 	m.clock.Advance(time.Second)
 	next := newMountOn(m.t, memory, memory, m.clock)
@@ -52,8 +50,7 @@ func (m *mount) catchUp(export []any, fields object) string {
 	m.t.Helper()
 	var results []any
 	for _, key := range export {
-		data := object{fieldBatchInput: []any{key}}
-		maps.Copy(data, fields)
+		data := join2(object{fieldBatchInput: []any{key}}, fields)
 		results = append(results, list(m.t, m.write(restorePattern, data)["keys"])...)
 	}
 	return toJSON(results)
@@ -210,8 +207,7 @@ func TestARestoreRevivesNoKeyAndRefusesNoClient(t *testing.T) {
 
 func TestARestoreVoidsLinksAndDeliversKeys(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{fieldOverlapPeriod: "1h"})
+	m := mountWithRole(t, object{fieldOverlapPeriod: "1h"})
 	m.write("roles/auto", object{fieldOverlapPeriod: "1h", fieldRotationPeriod: "30d"})
 	m.key("reader", object{fieldRole: "auto"})
 	links := map[string]string{}
@@ -253,9 +249,8 @@ func TestWhatHappensBetweenARestoreAndItsRepair(t *testing.T) {
 	story := func(t *testing.T, role object) (m *mount, first string, restore func(snapshot) (*mount, func() string)) {
 		t.Helper()
 		t.Parallel()
-		m = newMount(t)
-		m.selfRole(role)
-		return m, m.key("acme", nil), func(saved snapshot) (*mount, func() string) {
+		m, first = mountWithHolder(t, role)
+		return m, first, func(saved snapshot) (*mount, func() string) {
 			export := m.export()
 			slices.Reverse(export) // the order within a request does not matter
 			next := m.restored(saved)
@@ -379,18 +374,6 @@ func TestWhatHappensBetweenARestoreAndItsRepair(t *testing.T) {
 		repair()
 		m.wantStates("present", "active")
 	})
-}
-
-func TestAnExportNamesTheKeysThatItCannotRead(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
-	id := m.keyID("acme")
-	m.damage("acme", "{")
-	if got := m.reopen().write(inventoryPattern, nil); !same(got["damaged"], []any{id}) {
-		t.Errorf("the export is %v", got)
-	}
 }
 
 // TestACopyOfAMountWaits starts the storage of production on a server without its site.

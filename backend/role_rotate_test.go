@@ -3,7 +3,6 @@
 package backend
 
 import (
-	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -21,12 +20,7 @@ func halfRotated(t *testing.T, start object, action string) (m *mount, left []st
 	m, faulty := faultyMount(t)
 	m.still()
 	m.write("roles/r", nil)
-	for _, name := range m.list("keys/", nil) {
-		m.remove("keys/" + name)
-	}
-	for i := range 40 {
-		m.key(fmt.Sprint("k", i), nil)
-	}
+	m.numberedKeys(40)
 	m.clock.Advance(time.Minute)
 	m.write("roles/r/rotate", start)
 	answered := make(chan *answer)
@@ -41,9 +35,7 @@ func halfRotated(t *testing.T, start object, action string) (m *mount, left []st
 			time.Sleep(100 * time.Millisecond) // until the request waits for its turn
 		}
 	})
-	if err := m.engineNow().bulk.Run(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, m.engineNow().bulk.Run(t.Context()))
 	a := <-answered
 	faulty.Before(nil)
 	m = m.reopen()

@@ -67,9 +67,7 @@ func TestWhatTheEndOfARolloverIsCalled(t *testing.T) {
 // a restart.
 func TestTheLastUseIsAnAcceptedOne(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, nil)
 	m.clock.Advance(time.Minute)
 	m.use(v1, "eu")
 	want := fmt.Sprintf(`"last_used_time":%q`, clock.Stamp(m.clock.Now()))
@@ -107,9 +105,7 @@ func TestAVisitWithAnOldKeyIsNoRefusedClient(t *testing.T) {
 // TestAPastedKeyIsIdentifiedAsItWasSent has a key with the word of its header, and one that was cut off.
 func TestAPastedKeyIsIdentifiedAsItWasSent(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, nil)
 	for pasted, want := range map[string]string{"Authorization: Bearer " + v1: "VALID none <nil>", v1[:len(v1)-4]: "MALFORMED handover wrong_secret"} {
 		if id := m.write("identify", object{fieldAPIKey: pasted}); fmt.Sprint(id["code"], " ", id["help"], " ", id["cause"]) != want {
 			t.Errorf("identify answers %v, want %s", id, want)
@@ -122,9 +118,7 @@ func TestAPastedKeyIsIdentifiedAsItWasSent(t *testing.T) {
 func TestARefusalMakesNoNightlyJobLessUrgent(t *testing.T) {
 	t.Parallel()
 	for after, want := range map[time.Duration]string{time.Hour: "<nil> known", 4 * time.Hour: "now now"} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "5h"})
-		v1 := m.key("acme", nil)
+		m, v1 := mountWithAcme(t, object{"overlap_period": "5h"})
 		v2 := m.rotate("acme", nil)
 		use := func(token, address string) {
 			m.clock.Advance(time.Minute)
@@ -146,9 +140,7 @@ func TestARefusalMakesNoNightlyJobLessUrgent(t *testing.T) {
 // TestARotationThatWaitsIsCountedUntilItRuns checks the gauge of the alert, hours after the event.
 func TestARotationThatWaitsIsCountedUntilItRuns(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "rotation_period": "2h", "max_accepted_versions": 2})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"overlap_period": "1h", "rotation_period": "2h", "max_accepted_versions": 2})
 	m.rotate("acme", object{"overlap_period": "10h"})
 	m.pass(5 * time.Hour)
 	m.shows("apikeys_rotations_blocked 1")

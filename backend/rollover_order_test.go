@@ -16,8 +16,7 @@ import (
 // and last what has no end to come.
 func TestRolloversCanBeSortedByTheirNextEnd(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "10h", "rollback_window": "30h"})
+	m := mountWithRole(t, object{"overlap_period": "10h", "rollback_window": "30h"})
 	for _, name := range []string{"pending", "over", "later", "soon", "also-later", "two", "settled"} {
 		m.key(name, nil)
 	}
@@ -52,8 +51,7 @@ func TestRolloversCanBeSortedByTheirNextEnd(t *testing.T) {
 // it before.
 func TestTheListOfRolloversSaysWhichNeedAttention(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "10h", "rollback_window": "48h"})
+	m := mountWithRole(t, object{"overlap_period": "10h", "rollback_window": "48h"})
 	old := map[string]string{}
 	for _, name := range []string{"failed", "in-time", "late", "moved", "quiet", "soon"} {
 		old[name] = m.key(name, nil)

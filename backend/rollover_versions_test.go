@@ -29,9 +29,7 @@ func (m *mount) leaving() string {
 // version after another rotation, while that version is accepted and after its end.
 func TestASecondRotationForgetsNobody(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "10h", "rollback_window": "20h", "reminders": []any{}})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "10h", "rollback_window": "20h", "reminders": []any{}})
 	m.use(v1, "eu")
 	m.use(v1, "us")
 	v2 := m.rotate("acme", nil)
@@ -71,8 +69,7 @@ func TestASecondRotationForgetsNobody(t *testing.T) {
 // active.
 func TestRolloversOfAPendingVersion(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "rollback_window": 0})
+	m := mountWithRole(t, object{"overlap_period": "1h", "rollback_window": 0})
 	m.use(m.key("acme", nil), "eu")
 	m.rotate("acme", object{"activation_delay": "30m"})
 	if got := m.leaving(); got != "1 on_track eu" || len(m.list("rollovers", nil)) != 1 {
@@ -88,9 +85,7 @@ func TestRolloversOfAPendingVersion(t *testing.T) {
 // instance on the newer version is the one that has to change.
 func TestAfterARollbackAnInstanceOnTheNewerVersionLags(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"overlap_period": "1h"})
 	m.rotate("acme", nil)
 	m.write("confirm/acme", object{"instance": "pod-1", "version": 2})
 	m.write("rollback/acme", nil)

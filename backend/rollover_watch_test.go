@@ -13,7 +13,6 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
@@ -54,9 +53,7 @@ func (m *mount) use(token, source string) string {
 // and us, and the clients in eu already use version 2.
 func rolling(t *testing.T, role object) (m *mount, v1, v2 string) {
 	t.Helper()
-	m = newMount(t)
-	m.role(role)
-	v1 = m.key("acme", nil)
+	m, v1 = mountWithAcme(t, role)
 	m.use(v1, "eu")
 	m.use(v1, "us")
 	v2 = m.rotate("acme", nil)
@@ -108,10 +105,7 @@ func (m *mount) usePassing(d time.Duration, token string) {
 func TestLooksAtARolloverCostAFewWrites(t *testing.T) {
 	t.Parallel()
 	for looks, moved := range map[int]bool{6: false, 3: true} {
-		memory := storetest.NewMemory()
-		counting := storetest.NewCounting(memory)
-		m := newMountOn(t, memory, counting, newMount(t).clock)
-		m.role(object{"overlap_period": "24h", "reminders": []any{}})
+		m, counting := mountThatCounts(t, object{"overlap_period": "24h", "reminders": []any{}})
 		m.use(m.key("acme", nil), "eu")
 		v2 := m.rotate("acme", nil)
 		if moved {
@@ -133,10 +127,7 @@ func TestLooksAtARolloverCostAFewWrites(t *testing.T) {
 // counts of uses while a version is accepted past its overlap. Only ticks judge its rollover.
 func TestARequestReadsNoUseForAVersionThatHasNotDrained(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, newMount(t).clock)
-	m.role(object{"overlap_period": "2h", "max_overlap_period": "40h", "reminders": []any{}, "extend_until_drained": true})
+	m, counting := mountThatCounts(t, object{"overlap_period": "2h", "max_overlap_period": "40h", "reminders": []any{}, "extend_until_drained": true})
 	v1 := m.key("acme", nil)
 	m.use(v1, "eu")
 	m.rotate("acme", nil)
@@ -186,9 +177,7 @@ func TestARefusalBetweenTheDeadlineAndItsTickFailsTheRollover(t *testing.T) {
 		m, v1, _ := rolling(t, object{"overlap_period": "1h"})
 		m.pass(59 * time.Minute)
 		m.clock.Advance(time.Minute + time.Second)
-		if code := m.use(v1, "us"); code != "RETIRED" {
-			t.Fatalf("past its deadline version 1 is %s", code)
-		}
+		wantEqual(t, "version 1", m.use(v1, "us"), "RETIRED")
 		m.wantHealth("failed")
 		if restart {
 			m = m.reopen()
@@ -213,16 +202,14 @@ func TestARefusalAfterTheEndIsToldAtOnce(t *testing.T) {
 		m.use(v2, "us")
 		m.pass(62 * time.Minute)
 		m.wantTold("rollover.", "rollover.completed")
-		sequence := 0
+		reports := m.reports()
 		refuse := func(lastUsed time.Time) {
 			if !reported {
 				m.use(v1, "us")
 				return
 			}
-			sequence++
-			m.write("usage", object{"verifier": "edge", "boot": "1", "sequence": sequence, "entries": []any{object{
-				fieldKeyID: m.read("keys/acme")[fieldKeyID], fieldVersion: 1, "refused": 2, "last_used": lastUsed.Format(time.RFC3339),
-			}}})
+			entry := object{fieldKeyID: m.keyID("acme"), fieldVersion: 1, "refused": 2, "last_used": lastUsed.Format(time.RFC3339)}
+			m.write("usage", without(reports(entry), "reported_through"))
 		}
 		if reported { // it was refused for another reason before its end
 			refuse(epoch.Add(30 * time.Minute))
@@ -246,9 +233,7 @@ func TestARefusalForAnotherReasonIsNoFailedRollover(t *testing.T) {
 	}
 	m.patch("keys/acme", object{"enabled": false})
 	m.pass(65 * time.Minute)
-	if code := m.use(v1, "us"); code != "DISABLED" {
-		t.Fatalf("verify answers %v", code)
-	}
+	wantEqual(t, "version 1", m.use(v1, "us"), "DISABLED")
 	m.wantTold("rollover.f", "")
 	m.wantTold("rollover.c", "rollover.completed")
 	if got := m.read("rollovers/acme")["health"]; got == "failed" {
@@ -298,17 +283,8 @@ func TestAKeyWithoutPlaintextStaysInRollovers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			role := object{"overlap_period": "1h", "rollback_window": "3h"}
-			for field, value := range c.role {
-				role[field] = value
-			}
-			m.role(role)
-			data := object{fieldRole: "r"}
-			for field, value := range c.key {
-				data[field] = value
-			}
-			m.write("keys/acme", data)
+			m := mountWithRole(t, join2(object{"overlap_period": "1h", "rollback_window": "3h"}, c.role))
+			m.key("acme", c.key)
 			m.write("rotate/acme", nil)
 			m.pass(90 * time.Minute)
 			m.wantStates("acme", "retired active")
@@ -326,35 +302,31 @@ func TestAKeyWithoutPlaintextStaysInRollovers(t *testing.T) {
 }
 
 // TestADamagedKeyHidesNoOtherRollover checks that the list has the other keys if one cannot
-// be read.
+// be read, and that an export names that one.
 func TestADamagedKeyHidesNoOtherRollover(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	for _, name := range []string{"acme", "bad"} {
 		m.key(name, nil)
 		m.rotate(name, nil)
 	}
-	bad := "key/" + m.keyID("bad")
+	bad := m.keyID("bad")
 	m = m.reopen()
-	if err := m.memory.Put(t.Context(), &logical.StorageEntry{Key: bad, Value: []byte("{")}); err != nil {
-		t.Fatal(err)
-	}
+	m.put("key/"+bad, []byte("{"))
 	if got := m.list("rollovers", nil); len(got) != 1 || got[0] != "acme" {
 		t.Errorf("rollovers are %v", got)
 	}
 	if len(m.memory.Paths("rollover/")) != 2 {
 		t.Error("the rollover of the damaged key is forgotten")
 	}
+	wantEqual(t, "damaged keys of the export", m.reopen().write(inventoryPattern, nil)["damaged"], []any{bad})
 }
 
 // TestNoAccessorIsShown checks that no answer shows the accessor of a token, even if
 // several callers use the same name for a source.
 func TestNoAccessorIsShown(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, nil)
 	m.entity = ""
 	for _, accessor := range []string{"hmac-accessor-a", "hmac-accessor-b"} {
 		m.accessor = accessor
@@ -383,15 +355,12 @@ func TestNoAccessorIsShown(t *testing.T) {
 // version. Otherwise nobody could see which.
 func TestASourceHasOneNameInAllVersions(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h"})
 	for _, m.entity = range []string{"entity-8", "entity-9"} {
 		m.use(v1, "eu")
 	}
 	m.use(m.rotate("acme", nil), "eu")
-	versions := aMap(t, m.read("usage/acme")["versions"])
-	if sources := aMap(t, aMap(t, versions["2"])["sources"]); sources["eu by entity:entity-9"] == nil {
+	if sources := mapAt(t, m.read("usage/acme"), "versions", "2", "sources"); sources["eu by entity:entity-9"] == nil {
 		t.Errorf("the sources of version 2 are %v", sources)
 	}
 }
@@ -400,8 +369,7 @@ func TestASourceHasOneNameInAllVersions(t *testing.T) {
 // uses. A storage that fails or hangs does not prevent the stop.
 func TestWhatWasCountedIsStoredWhenThePluginStops(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.use(m.key("acme", nil), "eu")
 	m = m.reopen()
 	if v := aMap(t, aMap(t, m.read("usage/acme")["versions"])["1"]); number(t, v["use_count"]) != 1 {
@@ -414,8 +382,7 @@ func TestWhatWasCountedIsStoredWhenThePluginStops(t *testing.T) {
 		if mode == "fails" {
 			faulty.Inject(storetest.Fault{At: 1, Rest: true})
 		} else {
-			release := make(chan struct{})
-			faulty.Before(func(storetest.Op) { <-release })
+			_, release := hangFromNowOn(faulty)
 			t.Cleanup(func() { close(release) })
 		}
 		soon(t, 2500*time.Millisecond, "to stop while storage "+mode, func() { m.Cleanup(t.Context()) })
@@ -431,9 +398,7 @@ func TestDamagedReportsDelayDrained(t *testing.T) {
 		m, _, v2 := rolling(t, object{"overlap_period": "24h", "drain_quiet_period": "10m"})
 		m.use(v2, "us")
 		if damaged {
-			if err := m.storage.Put(t.Context(), &logical.StorageEntry{Key: "reports", Value: []byte("{")}); err != nil {
-				t.Fatal(err)
-			}
+			m.put("reports", []byte("{"))
 		}
 		m = m.reopen()
 		m.pass(30 * time.Minute)
@@ -481,26 +446,19 @@ func (m *mount) crash() *mount {
 // superseded, and may then pause for much longer than the quiet time.
 func TestACrashHidesNoSourceOfAnOldVersion(t *testing.T) {
 	t.Parallel()
-	one := func(m *mount, token string) { m.use(token, "us") }
 	ways := map[string]func(m *mount, token string){
-		"verify": one,
+		"verify": func(m *mount, token string) { m.use(token, "us") },
 		"batch": func(m *mount, token string) {
 			m.write("verify", object{"batch_input": []any{object{fieldAPIKey: token, fieldSource: "us"}, object{fieldAPIKey: token, fieldSource: "us"}}})
 		},
 		"report": func(m *mount, _ string) {
-			report := object{
-				"verifier": "edge", "boot": "b", "sequence": 1, "reported_through": clock.Stamp(m.clock.Now()),
-				"entries": []any{object{fieldKeyID: m.read("keys/acme")[fieldKeyID], fieldVersion: 1, fieldSource: "us", "count": 3}},
-			}
-			m.write("usage", report)
+			m.write("usage", m.reports()(object{fieldKeyID: m.keyID("acme"), fieldVersion: 1, fieldSource: "us", "count": 3}))
 		},
 	}
 	for way, use := range ways {
 		for _, superseded := range []bool{false, true} {
 			what := fmt.Sprintf("%s, superseded %v", way, superseded)
-			m := newMount(t)
-			m.role(object{"overlap_period": "2h", "max_overlap_period": "720h", "drain_quiet_period": "1h", "extend_until_drained": true})
-			v1 := m.key("acme", nil)
+			m, v1 := mountWithAcme(t, object{"overlap_period": "2h", "max_overlap_period": "720h", "drain_quiet_period": "1h", "extend_until_drained": true})
 			m.use(v1, "eu")
 			m.flush()
 			var v2 string

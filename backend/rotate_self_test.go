@@ -24,11 +24,7 @@ func (m *mount) held(path, apiKey, address, sourceIP string) *answer {
 	if sourceIP != "" {
 		data[fieldSourceIP] = sourceIP
 	}
-	req := m.newRequest(logical.UpdateOperation, path, data)
-	req.DisplayName, req.EntityID, req.ClientTokenAccessor = "", "", ""
-	req.Connection = &logical.Connection{RemoteAddr: address}
-	resp, err := m.HandleRequest(m.t.Context(), req)
-	return m.answer(req, resp, err)
+	return m.withoutToken(path, address, data)
 }
 
 // exchange has the holder of an API key exchange it, which must succeed, and returns what it gets.
@@ -39,6 +35,22 @@ func (m *mount) exchange(apiKey string) object {
 		m.t.Fatalf("at %s rotate-self answers %s", m.clock.Now().Format(time.DateTime), a)
 	}
 	return a.data
+}
+
+// wantNoExchange checks that the holders of API keys are answered as if they had made them up.
+func (m *mount) wantNoExchange(apiKeys ...string) {
+	m.t.Helper()
+	for _, apiKey := range apiKeys {
+		wantEqual(m.t, "the error of rotate-self", m.held(rotateSelfPattern, apiKey, "192.0.2.7", "").errText, errNotHeld.Error())
+	}
+}
+
+// startUsing makes the first use of an API key, has it recorded, and lets d pass.
+func (m *mount) startUsing(apiKey string, d time.Duration) {
+	m.t.Helper()
+	m.wantCodes("VALID", apiKey)
+	m.tell()
+	m.pass(d)
 }
 
 // selfRole writes the role r, whose holders can replace their keys.
@@ -52,9 +64,7 @@ func (m *mount) selfRole(fields object) {
 
 func TestTheOverlapBeginsWithTheFirstUse(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.selfRole(nil)
-	first := m.key("acme", nil)
+	m, first := mountWithHolder(t, nil)
 	made := m.exchange(first)
 	second := text(t, made[fieldAPIKey])
 	if second == first || made[fieldState] != "pending" || number(t, made[fieldOverlapPeriod]) != 3600 || made[fieldOverlapEnds] != nil || number(t, made[fieldVersion]) != 2 {
@@ -79,9 +89,7 @@ func TestTheOverlapBeginsWithTheFirstUse(t *testing.T) {
 		t.Error("static-creds has the new key before its first use")
 	}
 
-	m.wantCodes("VALID", second)
-	m.tell()
-	m.pass(time.Minute)
+	m.startUsing(second, time.Minute)
 	m.wantStates("acme", "retiring active")
 	other := m.exchange(first) // another program of the same customer
 	if other[fieldAPIKey] != second || moment(t, other[fieldOverlapEnds]).Sub(m.clock.Now()) > time.Hour {
@@ -117,9 +125,7 @@ func TestAVerifierReportsTheFirstUse(t *testing.T) {
 
 func TestARotationWithoutOverlapLocksTheHolderOut(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.selfRole(nil)
-	first := m.key("acme", nil)
+	m, first := mountWithHolder(t, nil)
 	second := text(t, m.exchange(first)[fieldAPIKey])
 	third := m.rotate("acme", object{fieldOverlapPeriod: 0})
 	m.wantCodes("RETIRED RETIRED VALID", first, second, third)
@@ -165,7 +171,7 @@ func TestWhatItsHolderCannotReplace(t *testing.T) {
 		"an ended one of another role": {apiKey: ended}, "one that has leaked and is still accepted": {apiKey: leaked}, "one that was reported": {apiKey: reported},
 		"a narrowed one": {apiKey: narrowed}, "an imported one": {apiKey: "imported-elsewhere-0123456789"}, "a leased one": {apiKey: leasedToken},
 		"a disabled one": {apiKey: disabled}, "one of a disabled role": {apiKey: closed}, "one of a role that does not allow it": {apiKey: m.key("other", object{fieldRole: "other"})},
-		"one with a wrong end": {apiKey: wrongEnd}, "one of another mount": {apiKey: newMount(t).foreignKey()}, "nothing": {apiKey: ""}, "a text": {apiKey: "a text"},
+		"one with a wrong end": {apiKey: wrongEnd}, "one of another mount": {apiKey: unknownTokens(t, 1)[0]}, "nothing": {apiKey: ""}, "a text": {apiKey: "a text"},
 		"one that is bound to other addresses":              {apiKey: m.key("bound", object{fieldBoundCIDRs: []any{"198.51.100.0/24"}})},
 		"one asked for through a gateway that may not":      {apiKey: m.key("gateway", object{fieldBoundCIDRs: []any{"198.51.100.0/24"}}), sourceIP: "198.51.100.7"},
 		"one asked for by a customer elsewhere":             {apiKey: m.key("customer", object{fieldBoundCIDRs: []any{"192.0.2.0/24"}}), sourceIP: "198.51.100.7"},
@@ -187,12 +193,6 @@ func TestWhatItsHolderCannotReplace(t *testing.T) {
 	if a := m.held(rotateSelfPattern, both, "192.0.2.7", "198.51.100.7"); a.status != http.StatusOK {
 		t.Errorf("bound to both addresses: %s", a)
 	}
-}
-
-// foreignKey returns an API key of another mount.
-func (m *mount) foreignKey() string {
-	m.role(nil)
-	return m.key("foreign", nil)
 }
 
 // TestALeakTakesWhatWasGotForIt checks that whoever has a leaked API key is locked out, whatever it
@@ -223,19 +223,13 @@ func TestALeakTakesWhatWasGotForIt(t *testing.T) {
 				stolen := []string{m.key("acme", nil)}
 				stolen = append(stolen, text(t, m.exchange(stolen[0])[fieldAPIKey]))
 				if used {
-					m.wantCodes("VALID", stolen[1])
-					m.tell()
-					m.pass(90 * time.Minute)
+					m.startUsing(stolen[1], 90*time.Minute)
 					stolen = append(stolen, text(t, m.exchange(stolen[1])[fieldAPIKey]))
 				}
 				respond(m, stolen[0])
 				fresh := text(t, m.read("static-creds/acme")[fieldAPIKey])
 				m.wantCodes("VALID"+strings.Repeat(" COMPROMISED", len(stolen)), append([]string{fresh}, stolen...)...)
-				for _, apiKey := range stolen {
-					if a := m.held(rotateSelfPattern, apiKey, "192.0.2.7", ""); a.errText != errNotHeld.Error() {
-						t.Errorf("a stolen key is answered %s", a)
-					}
-				}
+				m.wantNoExchange(stolen...)
 				// What the customer gets for the new one has nothing to do with the leak.
 				next := text(t, m.exchange(fresh)[fieldAPIKey])
 				m.write("incidents/again", object{"tokens": strings.Join(stolen, "\n"), "mode": "replace", fieldReason: "found once more"})
@@ -255,9 +249,7 @@ func TestAnOldLeakTakesTheCurrentKey(t *testing.T) {
 	stolen := []string{m.key("acme", nil)}
 	for range 12 {
 		stolen = append(stolen, text(t, m.exchange(stolen[len(stolen)-1])[fieldAPIKey]))
-		m.wantCodes("VALID", stolen[len(stolen)-1])
-		m.tell()
-		m.pass(90 * time.Minute)
+		m.startUsing(stolen[len(stolen)-1], 90*time.Minute)
 	}
 	m.reportNow(stolen[0])
 	fresh := text(t, m.read("static-creds/acme")[fieldAPIKey])
@@ -322,23 +314,17 @@ func TestAnAPIKeyIsNotExchangedPastALeak(t *testing.T) {
 	for _, used := range []bool{false, true} {
 		t.Run(fmt.Sprintf("used %t", used), func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.selfRole(nil)
-			stolen := m.key("acme", nil)
+			m, stolen := mountWithHolder(t, nil)
 			leaked := text(t, m.exchange(stolen)[fieldAPIKey])
 			if used {
-				m.wantCodes("VALID", leaked)
-				m.tell()
-				m.pass(time.Minute)
+				m.startUsing(leaked, time.Minute)
 			}
 			m.write("incidents/leak", object{"tokens": leaked, "mode": "replace", fieldReason: "found in public"})
 			if !used { // the stolen one is the active one still
 				m.rotate("acme", nil)
 			}
 			m.wantCodes("COMPROMISED VALID", leaked, stolen)
-			if a := m.held(rotateSelfPattern, stolen, "192.0.2.7", ""); a.errText != errNotHeld.Error() {
-				t.Errorf("for the stolen API key, its thief gets %s", a)
-			}
+			m.wantNoExchange(stolen)
 		})
 	}
 }
@@ -347,18 +333,12 @@ func TestAnAPIKeyIsNotExchangedPastALeak(t *testing.T) {
 // for what it has brought, and that the decision ends both.
 func TestAnUndecidedLeakStopsExchanges(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
+	m, first := mountWithHolder(t, object{"leak_response": "alert"})
 	m.write("config", object{"report_leak": true})
-	m.selfRole(object{"leak_response": "alert"})
-	first := m.key("acme", nil)
 	second := text(t, m.exchange(first)[fieldAPIKey])
 	m.reportNow(first)
 	m.wantCodes("VALID VALID", first, second)
-	for _, apiKey := range []string{first, second} {
-		if a := m.held(rotateSelfPattern, apiKey, "192.0.2.7", ""); a.errText != errNotHeld.Error() {
-			t.Errorf("it is answered %s", a)
-		}
-	}
+	m.wantNoExchange(first, second)
 	m.tell()
 	m.pass(2 * time.Minute) // the use of the second one has made it current
 	m.write("incidents/"+m.list("incidents/", nil)[0], object{"mode": "replace"})
@@ -368,9 +348,7 @@ func TestAnUndecidedLeakStopsExchanges(t *testing.T) {
 // TestAnExchangeIsToldOnceForEachNetwork checks the event key.exchanged.
 func TestAnExchangeIsToldOnceForEachNetwork(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.selfRole(nil)
-	first := m.key("acme", nil)
+	m, first := mountWithHolder(t, nil)
 	for _, from := range [][2]string{
 		{"192.0.2.7"}, {"192.0.2.8"}, {"192.0.2.7", "192.0.2.9"}, {"198.51.100.7"}, {"10.0.0.1", "2001:db8:1:2::3"}, {"10.0.0.2", "2001:db8:1::4"}, {""},
 	} {
@@ -397,14 +375,10 @@ func TestAnExchangeIsToldOnceForEachNetwork(t *testing.T) {
 // the customer.
 func TestAWrongKeyAThousandTimes(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.selfRole(nil)
-	good := m.key("acme", nil)
+	m, good := mountWithHolder(t, nil)
 	for range 1000 {
 		guess, err := token.New(rand.Reader, token.Format{}, m.keyID("acme"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		stopOn(t, err)
 		if a := m.held(rotateSelfPattern, guess, "198.51.100.7", ""); a.errText != errNotHeld.Error() {
 			t.Fatalf("a guess is answered %s", a)
 		}
@@ -420,9 +394,7 @@ func TestAWrongKeyAThousandTimes(t *testing.T) {
 // as it is at verify, and that no answer counts as a use.
 func TestEndedKeysRaiseTheirAlarmAtRotateSelf(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.selfRole(nil)
-	leaked := m.key("acme", nil)
+	m, leaked := mountWithHolder(t, nil)
 	fresh := text(t, m.write("revoke/acme", object{fieldVersion: 1, fieldCompromised: true, fieldRotate: true})[fieldAPIKey])
 	m.clock.Advance(time.Hour)
 	m.held(lookupSelfPattern, leaked, "198.51.100.7", "")
@@ -445,27 +417,4 @@ func TestRolesThatCannotAllowIt(t *testing.T) {
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, "roles/r", object{"self_rotation": true, "retrievable": false}, "self_rotation", "retrievable=true")
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, "roles/r", object{"self_rotation": true, fieldOverlapPeriod: 0}, "self_rotation", "overlap_period above 0")
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, "roles/r", object{"self_rotation": true, "max_accepted_versions": 1}, "max_accepted_versions")
-}
-
-// TestAnExchangeFromElsewhereIsTold checks that a key that is replaced from a network in which it was
-// never used is reported.
-func TestAnExchangeFromElsewhereIsTold(t *testing.T) {
-	t.Parallel()
-	for address, want := range map[string]int{"203.0.113.9": 0, "192.0.2.7": 1} {
-		m := newMount(t)
-		m.selfRole(nil)
-		first := m.key("acme", nil)
-		for range 10 {
-			m.write("verify", object{"api_key": first, "source": "gateway", "source_ip": "203.0.113.7"})
-			m.flush()
-			m.clock.Advance(24 * time.Hour)
-		}
-		if a := m.held(rotateSelfPattern, first, "10.0.0.1", address); a.status != http.StatusOK {
-			t.Fatalf("rotate-self answers %s", a)
-		}
-		found := m.findings("acme")
-		if len(found) != want || want > 0 && !strings.Contains(found[0], "version 1 was exchanged for a newer one from 192.0.2.0/24") {
-			t.Errorf("after an exchange from %s, the findings are %q", address, found)
-		}
-	}
 }

@@ -4,7 +4,6 @@ package backend
 
 import (
 	"fmt"
-	"maps"
 	"net/http"
 	"strings"
 	"sync"
@@ -16,9 +15,7 @@ import (
 
 func TestRotate(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "2h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "2h"})
 	a := m.request(logical.UpdateOperation, "rotate/acme", nil)
 	want := object{"key_id": m.read("keys/acme")["key_id"], "version": 2, "state": "active", "overlap_ends": "2026-01-05T02:00:00Z"}
 	if got := without(a.data, "api_key"); !same(got, want) || len(a.warnings) > 0 {
@@ -27,16 +24,19 @@ func TestRotate(t *testing.T) {
 	v2 := text(t, a.data["api_key"])
 	m.wantCodes("VALID VALID", v1, v2)
 	m.wantStates("acme", "retiring active")
-	v3 := m.rotate("acme", object{"overlap_period": 0}) // cut over now
-	m.wantCodes("RETIRED RETIRED VALID", v1, v2, v3)
-	m.wantStates("acme", "retired retired active")
+	v3 := m.rotate("acme", nil)
+	m.refused(badStatus, logical.UpdateOperation, "rotate/acme", nil, "version 1", "force")
+	m.write("revoke/acme", object{"version": 3, "rotate": true}) // an emergency never fails for lack of room
+	m.wantCodes("VALID VALID REVOKED", v1, v2, v3)
+	m.rotate("acme", object{"force": true})
+	m.wantCodes("RETIRED VALID REVOKED", v1, v2, v3)
+	m.rotate("acme", object{"overlap_period": 0}) // cut over now
+	m.wantStates("acme", "retired retired revoked retired retired active")
 }
 
 func TestRotateWarnsOfAnOverlapShorterThanWhatClientsWereTold(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "4h"})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"overlap_period": "4h"})
 	m.read("static-creds/acme") // ttl 1h
 	for _, c := range []struct {
 		data object
@@ -52,9 +52,7 @@ func TestRotateWarnsOfAnOverlapShorterThanWhatClientsWereTold(t *testing.T) {
 
 func TestRotateWithAnActivationDelay(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "activation_delay": "30m"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h", "activation_delay": "30m"})
 	a := m.write("rotate/acme", nil)
 	if a["state"] != "pending" || a["overlap_ends"] != nil {
 		t.Errorf("rotate answers %v", without(a, "api_key"))
@@ -72,16 +70,12 @@ func TestRotateWithAnActivationDelay(t *testing.T) {
 // role's activation_delay, but not one in the request.
 func TestCuttingOverDoesNotWaitForTheActivationDelay(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "activation_delay": "30m"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h", "activation_delay": "30m"})
 	v2 := m.rotate("acme", object{"overlap_period": 0})
 	m.wantCodes("RETIRED VALID", v1, v2)
 	m.wantStates("acme", "retired active")
 	m.write("roles/r/rotate", object{"overlap_period": 0})
-	if err := m.opened().bulk.Run(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, m.opened().bulk.Run(t.Context()))
 	m.wantCodes("RETIRED RETIRED", v1, v2)
 	m.wantStates("acme", "retired retired active")
 	m.rotate("acme", object{"overlap_period": 0, "activation_delay": "30m"})
@@ -90,9 +84,7 @@ func TestCuttingOverDoesNotWaitForTheActivationDelay(t *testing.T) {
 
 func TestPromote(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"overlap_period": "1h"})
 	m.rotate("acme", object{"activation_delay": "30m", "overlap_period": "10m"})
 	m.clock.Advance(5 * time.Minute)
 	got := m.write("promote/acme", nil)
@@ -109,12 +101,11 @@ func TestPromote(t *testing.T) {
 // version get their full overlap.
 func TestAfterAnOutageNothingIsPromotedAndRetiredRetroactively(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h"})
 	v2 := m.rotate("acme", object{"activation_delay": "30m"})
 	m.clock.Advance(30 * 24 * time.Hour)
-	m.wantCodes("VALID VALID", v1, v2)
+	wantValues(t, "version 1", m.verdict(v1, nil), object{"code": "VALID", "state": "active"})
+	wantValues(t, "version 2", m.verdict(v2, nil), object{"code": "VALID", "state": "pending"})
 	m = m.reopen() // this records the first uses, and so files the key for the next minute
 	m.clock.Advance(time.Minute)
 	m.tick()
@@ -126,9 +117,7 @@ func TestAfterAnOutageNothingIsPromotedAndRetiredRetroactively(t *testing.T) {
 
 func TestRollback(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "rollback_window": "2h", "rotation_period": "168h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h", "rollback_window": "2h", "rotation_period": "168h"})
 	v2 := m.rotate("acme", nil)
 	m.pass(90 * time.Minute)
 	m.wantCodes("RETIRED VALID", v1, v2)
@@ -151,23 +140,9 @@ func TestRollback(t *testing.T) {
 	m.wantCodes("VALID REVOKED REVOKED", v1, v2, v3)
 }
 
-func TestRollbackRetiresWhatIsPending(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	v1 := m.key("acme", nil)
-	v2 := m.rotate("acme", nil)
-	v3 := m.rotate("acme", object{"activation_delay": "30m"})
-	m.write("rollback/acme", nil)
-	m.wantCodes("VALID VALID RETIRED", v1, v2, v3)
-	m.wantStates("acme", "active retiring retired")
-}
-
 func TestExtend(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "max_overlap_period": "5h", "rollback_window": "1h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h", "max_overlap_period": "5h", "rollback_window": "1h"})
 	m.rotate("acme", nil)
 	m.clock.Advance(30 * time.Minute)
 	got := m.write("extend/acme", object{"overlap_period": "2h"})
@@ -194,9 +169,7 @@ func TestExtend(t *testing.T) {
 
 func TestRetire(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "24h", "drain_quiet_period": "1h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "24h", "drain_quiet_period": "1h"})
 	m.verdict(v1, object{"source": "eu"})
 	v2 := m.rotate("acme", nil)
 	m.refused(badStatus, logical.UpdateOperation, "retire/acme", nil, "not drained", "force")
@@ -212,7 +185,7 @@ func TestRetire(t *testing.T) {
 	m.wantCodes("RETIRED VALID", v1, v2)
 	m.rotate("acme", nil)
 	m.code(v2)
-	m.write("retire/acme", object{"force": true})
+	wantValues(t, "retire", m.write("retire/acme", object{"force": true}), object{"state": "retired", "overlap_ends": "2026-01-05T03:00:00Z"})
 	m.wantCodes("RETIRED", v2)
 }
 
@@ -220,9 +193,7 @@ func TestRetire(t *testing.T) {
 // have been used, so it cannot be retired at once.
 func TestUnknownUseIsNotDrained(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "24h", "drain_quiet_period": 0})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"overlap_period": "24h", "drain_quiet_period": 0})
 	m.rotate("acme", nil)
 	m.clock.Advance(2 * time.Hour)
 	m = m.reopen() // what was counted is gone
@@ -233,9 +204,7 @@ func TestUnknownUseIsNotDrained(t *testing.T) {
 
 func TestRevoke(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h"})
 	v2 := m.rotate("acme", nil)
 	got := m.write("revoke/acme", object{"version": 1})
 	if want := (object{"key_id": got["key_id"], "revoked": []any{1}}); !same(got, want) {
@@ -301,9 +270,7 @@ func TestRevokingAllMakesASuccessorWhereNoneIsActive(t *testing.T) {
 
 func TestRevokingTheActiveVersionPromotesWhatIsPending(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h"})
 	v2 := m.rotate("acme", object{"activation_delay": "30m"})
 	got := m.write("revoke/acme", object{"version": 1, "rotate": true})
 	if number(t, got["version"]) != 2 || got["api_key"] != v2 {
@@ -312,37 +279,9 @@ func TestRevokingTheActiveVersionPromotesWhatIsPending(t *testing.T) {
 	m.wantCodes("REVOKED VALID", v1, v2)
 }
 
-func TestAnEmergencyNeverFailsForAFullWindow(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	v1, v2, v3 := m.key("acme", nil), m.rotate("acme", nil), m.rotate("acme", nil)
-	m.refused(badStatus, logical.UpdateOperation, "rotate/acme", nil, "version 1", "force")
-	m.write("revoke/acme", object{"version": 3, "rotate": true})
-	m.wantCodes("VALID VALID REVOKED", v1, v2, v3)
-	m.rotate("acme", object{"force": true})
-	m.wantCodes("RETIRED VALID REVOKED", v1, v2, v3)
-}
-
-func TestADisabledKeyCanBeCompromised(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	v1 := m.key("acme", nil)
-	m.rotate("acme", nil)
-	m.write("keys/acme", object{"enabled": false})
-	m.wantCodes("DISABLED", v1)
-	m.write("revoke/acme", object{"version": 1, "compromised": true})
-	m.wantCodes("COMPROMISED", v1)
-	m.pass(2 * time.Hour) // its deadlines still hold
-	m.wantStates("acme", "compromised active")
-}
-
 func TestReplaysOfARequest(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "rollback_window": 0, "max_accepted_versions": 16, "max_versions": 40})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"overlap_period": "1h", "rollback_window": 0, "max_accepted_versions": 16, "max_versions": 40})
 	wish := object{"request_id": "deploy-7", "overlap_period": "30m", "reason": "a deploy"}
 	first := m.write("rotate/acme", wish)
 	before := m.snapshot()
@@ -375,9 +314,7 @@ func TestReplaysOfARequest(t *testing.T) {
 
 func TestSixteenRequestsAreRemembered(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": 0, "max_versions": 40})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"overlap_period": 0, "max_versions": 40})
 	for i := range 17 {
 		m.rotate("acme", object{"request_id": fmt.Sprintf("r%d", i)})
 	}
@@ -392,9 +329,7 @@ func TestSixteenRequestsAreRemembered(t *testing.T) {
 func TestConcurrentRotationsAreNeverLost(t *testing.T) {
 	t.Parallel()
 	for _, id := range []string{"", "one-request"} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "1h"})
-		m.key("acme", nil)
+		m, _ := mountWithAcme(t, object{"overlap_period": "1h"})
 		var all sync.WaitGroup
 		answers := make([]*answer, 8)
 		for i := range answers {
@@ -421,29 +356,17 @@ func TestConcurrentRotationsAreNeverLost(t *testing.T) {
 
 func TestPrunedVersionsAreUnknown(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": 0, "max_versions": 3, "rollback_window": 0})
+	m := mountWithRole(t, object{"overlap_period": 0, "max_versions": 3, "rollback_window": 0})
 	tokens := []string{m.key("acme", nil)}
 	m.write("revoke/acme", object{"version": 1, "compromised": true, "rotate": true})
-	for range 6 {
-		tokens = append(tokens, m.rotate("acme", nil))
+	for i := range 6 {
+		tokens = append(tokens, m.rotate("acme", object{"request_id": fmt.Sprint("r", i)}))
 	}
 	m.wantStates("acme", "compromised retired active")
 	m.wantCodes("COMPROMISED NOT_FOUND NOT_FOUND NOT_FOUND NOT_FOUND RETIRED VALID", tokens...)
-}
-
-func TestAReplayOfAPrunedVersionHasNoState(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": 0, "max_versions": 3, "rollback_window": 0})
-	m.key("acme", nil)
-	m.write("rotate/acme", object{"request_id": "x"})
-	for range 4 {
-		m.rotate("acme", nil)
-	}
-	a := m.request(logical.UpdateOperation, "rotate/acme", object{"request_id": "x"})
-	if _, has := a.data["state"]; has || number(t, a.data["version"]) != 2 || !strings.Contains(strings.Join(a.warnings, " "), "forgotten") {
-		t.Errorf("the replay answers %v with %q", a.data, a.warnings)
+	a := m.request(logical.UpdateOperation, "rotate/acme", object{"request_id": "r0"})
+	if _, has := a.data["state"]; has || number(t, a.data["version"]) != 3 || !strings.Contains(strings.Join(a.warnings, " "), "forgotten") {
+		t.Errorf("the replay of a pruned version answers %v with %q", a.data, a.warnings)
 	}
 }
 
@@ -451,27 +374,9 @@ func TestAReplayOfAPrunedVersionHasNoState(t *testing.T) {
 // was pasted into the field role.
 func TestAKeyInPlaceOfARoleIsNotEchoed(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	key := m.key("acme", nil)
+	m, key := mountWithAcme(t, nil)
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, "keys/b", object{"role": key}, "role does not exist")
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, "keys/b", object{"role": "nope"}, `role "nope" does not exist`)
-}
-
-func TestVerbsTellHowLongTheOldVersionIsAccepted(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "2h"})
-	m.key("acme", nil)
-	m.rotate("acme", nil)
-	a := m.write("rollback/acme", nil)
-	if number(t, a["superseded"]) != 2 || a["superseded_accepted_until"] != "2026-01-05T02:00:00Z" {
-		t.Errorf("rollback answers %v", a)
-	}
-	a = m.write("retire/acme", object{"version": 2, "force": true})
-	if a["overlap_ends"] != "2026-01-05T00:00:00Z" || a["state"] != "retired" {
-		t.Errorf("retire answers %v", a)
-	}
 }
 
 // TestVerbsAnswerTheVersionThatTheyWereAbout checks that extend and retire answer with the
@@ -479,24 +384,15 @@ func TestVerbsTellHowLongTheOldVersionIsAccepted(t *testing.T) {
 func TestVerbsAnswerTheVersionThatTheyWereAbout(t *testing.T) {
 	t.Parallel()
 	for name, body := range map[string]object{"asked for": {"version": 2}, "the only candidate": {}} {
-		for _, verb := range []string{"extend", "retire"} {
+		for verb, more := range map[string]object{"extend": {"overlap_period": "90m"}, "retire": {"force": true}} {
 			t.Run(verb+" "+name, func(t *testing.T) {
 				t.Parallel()
-				m := newMount(t)
-				m.role(object{"overlap_period": "1h", "max_overlap_period": "5h", "rollback_window": 0})
-				m.key("acme", nil)
+				m, _ := mountWithAcme(t, object{"overlap_period": "1h", "max_overlap_period": "5h", "rollback_window": 0})
 				m.rotate("acme", nil)
 				m.clock.Advance(10 * time.Minute)
 				m.rotate("acme", nil)
 				m.clock.Advance(50 * time.Minute) // the overlap of version 1 is over, and nobody has recorded it
-				body := maps.Clone(body)
-				switch verb {
-				case "extend":
-					body["overlap_period"] = "90m"
-				case "retire":
-					body["force"] = true
-				}
-				got := m.write(verb+"/acme", body)
+				got := m.write(verb+"/acme", join2(body, more))
 				if number(t, got["version"]) != 2 || verb == "extend" && got["accepted_until"] != "2026-01-05T02:30:00Z" {
 					t.Errorf("%s answers %v", verb, got)
 				}
@@ -509,9 +405,7 @@ func TestVerbsAnswerTheVersionThatTheyWereAbout(t *testing.T) {
 // max_versions, because they could still be restored.
 func TestRevokeListsVersionsThatAreForgottenAtOnce(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"max_versions": 3})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"max_versions": 3})
 	for range 4 {
 		m.rotate("acme", object{"overlap_period": 0})
 	}

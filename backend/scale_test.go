@@ -215,14 +215,8 @@ func TestOperationCountsDoNotGrow(t *testing.T) {
 	}
 	if path := os.Getenv("SCALE_COUNTS"); path != "" {
 		text, err := json.MarshalIndent(all, "", "  ")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, append(text, '\n'), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		stopOn(t, err)
+		stopOn(t, os.MkdirAll(filepath.Dir(path), 0o755))
+		stopOn(t, os.WriteFile(path, append(text, '\n'), 0o600))
 	}
 }

@@ -3,7 +3,6 @@
 package backend
 
 import (
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,6 +11,17 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
+
+// whenAKeyIsStored calls do after the next write of a key, before that returns. The result says whether it has.
+func whenAKeyIsStored(faulty *storetest.Faulty, do func()) *atomic.Bool {
+	var done atomic.Bool
+	faulty.After(func(op storetest.Op) {
+		if puts("key/")(op) && done.CompareAndSwap(false, true) {
+			do()
+		}
+	})
+	return &done
+}
 
 // TestAnOverlapCountsFromWhenItIsStored checks that the overlap begins when the change is
 // stored. Until then, clients get the former version, and may use it for a while.
@@ -50,12 +60,9 @@ func TestAnOverlapCountsFromWhenItIsStored(t *testing.T) {
 			m.role(object{"overlap_period": "5m", "rotation_period": "24h"})
 			former := c.prepare(m, m.key("k", nil))
 			m.wantCodes("VALID", former) // and it is cached
-			var hung atomic.Bool
-			faulty.After(func(op storetest.Op) {
-				if op.Kind == storetest.Put && strings.HasPrefix(op.Path, "key/") && hung.CompareAndSwap(false, true) {
-					m.clock.Advance(hang)
-					m.wantCodes("VALID", former)
-				}
+			hung := whenAKeyIsStored(faulty, func() {
+				m.clock.Advance(hang)
+				m.wantCodes("VALID", former)
 			})
 			c.change(m)
 			faulty.After(nil)
@@ -90,12 +97,7 @@ func TestASlowCutOverEndsAtOnce(t *testing.T) {
 			m, faulty := faultyMount(t)
 			m.role(object{"overlap_period": "5m", "version_ttl": "1h"})
 			former := m.key("k", nil)
-			var hung atomic.Bool
-			faulty.After(func(op storetest.Op) {
-				if op.Kind == storetest.Put && strings.HasPrefix(op.Path, "key/") && hung.CompareAndSwap(false, true) {
-					m.clock.Advance(20 * time.Minute)
-				}
-			})
+			whenAKeyIsStored(faulty, func() { m.clock.Advance(20 * time.Minute) })
 			c.change(m)
 			faulty.After(nil)
 			m.clock.Advance(c.after)
@@ -112,13 +114,9 @@ func TestASlowRotationThatCannotBeStoredAgain(t *testing.T) {
 		m, faulty := faultyMount(t)
 		m.role(object{"overlap_period": "1h"})
 		former := m.key("k", nil)
-		var hung atomic.Bool
-		ofKey := func(op storetest.Op) bool { return op.Kind == storetest.Put && strings.HasPrefix(op.Path, "key/") }
-		faulty.After(func(op storetest.Op) {
-			if ofKey(op) && hung.CompareAndSwap(false, true) {
-				m.clock.Advance(time.Minute)
-				faulty.Inject(storetest.Fault{At: 1, Only: ofKey, Applied: applied})
-			}
+		whenAKeyIsStored(faulty, func() {
+			m.clock.Advance(time.Minute)
+			faulty.Inject(storetest.Fault{At: 1, Only: puts("key/"), Applied: applied})
 		})
 		body := object{"request_id": "one"}
 		if a := m.request(logical.UpdateOperation, "rotate/k", body); a.status < 500 {

@@ -37,9 +37,7 @@ func (m *mount) wantTTL(want int) {
 
 func TestStaticCredsTellWhenToReadAgain(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "24h", "overlap_period": "2h", "refresh_interval": "30m"})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"rotation_period": "24h", "overlap_period": "2h", "refresh_interval": "30m"})
 	c := m.creds()
 	want := object{
 		"ttl": 1800, "rotation_period": 86400, "overlap_period": 7200, "version": 1, "last_vault_rotation": "2026-01-05T00:00:00Z", "next_vault_rotation": "2026-01-06T00:00:00Z",
@@ -70,9 +68,7 @@ func TestStaticCredsTellWhenToReadAgain(t *testing.T) {
 
 func TestStaticCredsOfAPendingVersion(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "2h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "2h"})
 	m.wantTTL(1800) // a quarter of the overlap
 	v2 := m.rotate("acme", object{"activation_delay": "10m"})
 	if c := m.creds(); c["api_key"] != v1 || number(t, c["ttl"]) != 600 {
@@ -88,9 +84,7 @@ func TestStaticCredsOfAPendingVersion(t *testing.T) {
 
 func TestStaticCredsCountTheActivationDelayOfTheNextRotation(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "1h", "overlap_period": "30m", "activation_delay": "10m", "refresh_interval": "29m"})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"rotation_period": "1h", "overlap_period": "30m", "activation_delay": "10m", "refresh_interval": "29m"})
 	m.clock.Advance(50 * time.Minute)
 	m.wantTTL(20 * 60)
 	m.clock.Advance(time.Millisecond)
@@ -99,9 +93,7 @@ func TestStaticCredsCountTheActivationDelayOfTheNextRotation(t *testing.T) {
 
 func TestStaticCredsOfACronSchedule(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_schedule": "0 4 * * 1,3", "overlap_period": "12h", "refresh_interval": "2h"})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"rotation_schedule": "0 4 * * 1,3", "overlap_period": "12h", "refresh_interval": "2h"})
 	c := m.creds()
 	if number(t, c["rotation_period"]) != 5*86400 || c["next_vault_rotation"] != "2026-01-05T04:00:00Z" || number(t, c["ttl"]) != 7200 {
 		t.Errorf("before the Monday's rotation static-creds is %v", without(c, "api_key"))
@@ -117,9 +109,7 @@ func TestStaticCredsOfACronSchedule(t *testing.T) {
 
 func TestStaticCredsOfKeysRotatedByHand(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "24h"})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"overlap_period": "24h"})
 	for _, c := range []struct {
 		role        object
 		ttl, period int
@@ -144,10 +134,12 @@ func TestStaticCredsOfKeysRotatedByHand(t *testing.T) {
 // next rotation while a key is disabled, because it will not rotate.
 func TestStaticCredsOfADisabledKeyWaitForNothing(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "1h", "overlap_period": "20m"})
-	m.key("acme", nil)
+	m, key := mountWithAcme(t, object{"rotation_period": "1h", "overlap_period": "20m"})
 	m.write("keys/acme", object{"enabled": false})
+	a := m.request(logical.ReadOperation, "static-creds/acme", nil)
+	if a.data["api_key"] != key || len(a.warnings) != 1 || !strings.Contains(a.warnings[0], "disabled") {
+		t.Errorf("static-creds answers status %d, warnings %q", a.status, a.warnings)
+	}
 	m.clock.Advance(2 * time.Hour)
 	m.wantTTL(300)
 	if c := m.creds(); c["next_vault_rotation"] != nil {
@@ -159,9 +151,7 @@ func TestStaticCredsOfADisabledKeyWaitForNothing(t *testing.T) {
 // their version.
 func TestStaticCredsFollowTheHardAge(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"version_ttl": "2h", "overlap_period": "30m", "refresh_interval": "1h"})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"version_ttl": "2h", "overlap_period": "30m", "refresh_interval": "1h"})
 	m.clock.Advance(90 * time.Minute)
 	m.wantTTL(1800)
 	m.clock.Advance(30 * time.Minute)
@@ -176,8 +166,7 @@ func TestStaticCredsFollowTheHardAge(t *testing.T) {
 // and what helps.
 func TestStaticCredsSayWhyThereIsNone(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "rollback_window": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h", "rollback_window": "1h"})
 	m.write("roles/hidden", object{"retrievable": false})
 
 	m.write("keys/hashed", object{"role": "r", "import_sha256": token.Sum("legacy-token-0123456789").Hex()})
@@ -212,9 +201,7 @@ func TestAnAgentThatBehavesIsNeverRefused(t *testing.T) {
 		{"rotation_period": "10m", "overlap_period": "5m"}, {"rotation_period": "20m", "overlap_period": "30m", "activation_delay": "7m"}, {"rotation_period": "15m", "overlap_period": "5m", "rotation_jitter": 50},
 		{"rotation_schedule": "*/10 * * * *", "overlap_period": "6m"}, {"rotation_schedule": "*/30 * * * *", "rotation_window": "5m", "overlap_period": "5m"},
 	} {
-		m := newMount(t)
-		m.role(role)
-		m.key("acme", nil)
+		m, _ := mountWithAcme(t, role)
 		var held string
 		wake, latest := m.clock.Now(), 0
 		for minute := range 4 * 60 {
@@ -253,22 +240,8 @@ func TestTheReasonIsThatOfTheVersionThatWasActive(t *testing.T) {
 	m.clock.Advance(time.Hour + time.Minute) // version 1 is over, version 2 is not
 	m.refused(http.StatusNotFound, logical.ReadOperation, "static-creds/acme", nil, "version 1 reached its version_ttl")
 	k := m.read("keys/acme")
-	versions, _ := k["versions"].([]any)
-	first := aMap(t, versions[1])
-	if k["current_version"] != nil || first["state"] != "retired" || first["ended_time"] != "2026-01-05T02:00:00Z" {
-		t.Errorf("the key reads current_version %v, and version 1 %v", k["current_version"], first)
-	}
+	wantEqual(t, "current_version", k["current_version"], nil)
+	wantValues(t, "version 1", versions(t, k)[1], object{"state": "retired", "ended_time": "2026-01-05T02:00:00Z"})
 	m.write("revoke/acme", object{"version": 1, "compromised": true})
 	m.refused(http.StatusNotFound, logical.ReadOperation, "static-creds/acme", nil, "version 1 is compromised")
-}
-
-func TestStaticCredsOfADisabledKeyWarns(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	key := m.key("acme", object{"enabled": false})
-	a := m.request(logical.ReadOperation, "static-creds/acme", nil)
-	if a.data["api_key"] != key || len(a.warnings) != 1 || !strings.Contains(a.warnings[0], "disabled") {
-		t.Errorf("static-creds answers status %d, warnings %q", a.status, a.warnings)
-	}
 }

@@ -64,9 +64,7 @@ func TestListsSayWhatTheStoredKeysSay(t *testing.T) {
 				}
 				faulty.Heal()
 				m.lists() // before a late write arrives
-				if err := faulty.Release(); err != nil {
-					t.Fatal(err)
-				}
+				stopOn(t, faulty.Release())
 			}
 		}
 		got, s := m.lists(), m.engineNow().store
@@ -86,10 +84,7 @@ func TestListsSayWhatTheStoredKeysSay(t *testing.T) {
 // first list reads the key.
 func TestListsDoNotGrowWithTheAgeOfKeys(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
-	m.role(object{"overlap_period": "1h"})
+	m, counting := mountThatCounts(t, object{"overlap_period": "1h"})
 	m.key("acme", nil)
 	for range 7 {
 		for range 2 { // the overlap ends, and then the time for a rollback
@@ -116,8 +111,7 @@ func TestListsDoNotGrowWithTheAgeOfKeys(t *testing.T) {
 // while a pending version makes it a rollover.
 func TestTheNextEndLeavesOutSecondaryKeys(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	m.key("acme", object{fieldImportKey: "legacy-token-0123456789", fieldImportPrevious: "legacy-token-9876543210"})
 	m.rotate("acme", object{"activation_delay": "1h"})
 	if r, err := (openRollovers{m.engineNow()}).Judge(t.Context(), m.keyID("acme")); err != nil || r.Over || !r.Ends.IsZero() {

@@ -14,9 +14,7 @@ import (
 // there were other requests since its last pause.
 func TestALongAnswerPausesWhileOthersAsk(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, nil)
 	made := 0
 	p := m.newThrottle()
 	p.sleep = func(context.Context, time.Duration) { made++ }

@@ -14,15 +14,10 @@ import (
 // March, and show twice in October.
 func TestKeysRotateOnceWhenClocksChange(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_schedule": "CRON_TZ=Europe/Berlin 30 2 * * *", "overlap_period": "1h", "rotation_jitter": 0})
+	m := mountWithRole(t, object{"rotation_schedule": "CRON_TZ=Europe/Berlin 30 2 * * *", "overlap_period": "1h", "rotation_jitter": 0})
 	versionsAt := func(key, at string, want int) {
 		t.Helper()
-		now, err := time.Parse(time.RFC3339, at)
-		if err != nil {
-			t.Fatal(err)
-		}
-		m.clock.Advance(now.Sub(m.clock.Now()))
+		m.clock.Advance(moment(t, at).Sub(m.clock.Now()))
 		m.tick()
 		if got := m.states(key); len(strings.Fields(got)) != want {
 			t.Errorf("%s at %s: %q, want %d versions", key, at, got, want)

@@ -11,9 +11,7 @@ import (
 // as notify_before says, and not again after a restart.
 func TestAPlannedRotationIsToldBeforehand(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "24h", "overlap_period": "1h", "notify_before": "2h", "rotation_jitter": 0, "reminders": []any{}})
-	m.key("acme", nil)
+	m, _ := mountWithAcme(t, object{"rotation_period": "24h", "overlap_period": "1h", "notify_before": "2h", "rotation_jitter": 0, "reminders": []any{}})
 	m.clock.Advance(21*time.Hour + 50*time.Minute)
 	m.tick()
 	m.wantTold("rotation.", "")
@@ -44,9 +42,7 @@ func TestARoleAnnouncesEarlierAsSoonAsItIsChanged(t *testing.T) {
 		"rotation.upcoming": {false, object{"notify_before": "72h"}, 169 * time.Hour},
 		"rollover.reminder": {true, object{"reminders": []any{20}}, 21 * time.Hour},
 	} {
-		m := newMount(t)
-		m.role(object{"rotation_period": "240h", "overlap_period": "100h", "notify_before": "1h", "reminders": []any{95}})
-		first := m.key("acme", nil)
+		m, first := mountWithAcme(t, object{"rotation_period": "240h", "overlap_period": "100h", "notify_before": "1h", "reminders": []any{95}})
 		if tc.rotated {
 			m.rotate("acme", nil)
 			m.code(first)

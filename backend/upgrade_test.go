@@ -77,9 +77,7 @@ func keptStates(t *testing.T) map[string]*keptState {
 	}
 	for _, file := range files {
 		data, err := os.ReadFile(filepath.Clean(file))
-		if err != nil {
-			t.Fatal(err)
-		}
+		stopOn(t, err)
 		s := &keptState{}
 		if err := json.Unmarshal(data, s); err != nil {
 			t.Fatalf("%s: %v", file, err)
@@ -101,9 +99,7 @@ func (s *keptState) open(t *testing.T, change func(path string, value []byte) []
 		if change != nil {
 			value = change(path, value)
 		}
-		if err := memory.Put(t.Context(), &logical.StorageEntry{Key: path, Value: value}); err != nil {
-			t.Fatal(err)
-		}
+		stopOn(t, memory.Put(t.Context(), &logical.StorageEntry{Key: path, Value: value}))
 	}
 	w := &cutWorld{faulty: storetest.NewFaulty(memory)}
 	w.mount = newIdleMount(t, memory, w.faulty, clock.NewManual(s.Time))
@@ -193,9 +189,7 @@ func history(w *cutWorld) {
 	// This claim with a key is stored as a delivery does it.
 	id = w.keyID("compromised")
 	sealed, err := w.engineNow().store.Seal(id, 2, tokens["compromised"])
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	stopOn(w.t, err)
 	w.putClaim(object{"key_id": id, "version": 2, "hook": "claims", "event_id": id + ".1", "sealed": sealed})
 	// One hand-over was used, and the other one was not.
 	w.claimed(w.handOver("replaced", nil))
@@ -279,11 +273,9 @@ func (w *cutWorld) putClaim(claim object) {
 }
 
 // put stores an entry without the faults of the storage.
-func (w *cutWorld) put(path string, value []byte) {
-	w.t.Helper()
-	if err := w.memory.Put(w.t.Context(), &logical.StorageEntry{Key: path, Value: value}); err != nil {
-		w.t.Fatal(err)
-	}
+func (m *mount) put(path string, value []byte) {
+	m.t.Helper()
+	stopOn(m.t, m.memory.Put(m.t.Context(), &logical.StorageEntry{Key: path, Value: value}))
 }
 
 // answersOf returns the answers by which two states are compared.
@@ -330,10 +322,7 @@ func (w *cutWorld) answersOf(names map[string]bool) map[string]object {
 // stateOfToday returns what this code stores, with its answers.
 func stateOfToday(t *testing.T) *keptState {
 	t.Helper()
-	memory := storetest.NewMemory()
-	w := &cutWorld{faulty: storetest.NewFaulty(memory)}
-	w.mount = newMountOn(t, memory, w.faulty, clock.NewManual(epoch))
-	w.still()
+	w := worldForRepeats(t)
 	history(w)
 	w.restart() // what is only in memory is lost
 	kept := &keptState{Time: w.clock.Now(), Entries: map[string]json.RawMessage{}, Codes: map[string]string{}, Claims: map[string]int{}}
@@ -345,9 +334,7 @@ func stateOfToday(t *testing.T) *keptState {
 	}
 	// A later release answers right after its start, so this one does, too.
 	started := kept.open(t, nil)
-	if err := started.initialize(); err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, started.initialize())
 	kept.Answers = started.answersOf(map[string]bool{})
 	for s := range maps.Clone(w.secrets) {
 		started.secret(s)
@@ -370,16 +357,10 @@ func TestWriteState(t *testing.T) {
 	}
 	kept := stateOfToday(t)
 	data, err := json.MarshalIndent(kept, "", "  ")
-	if err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, err)
 	folder := filepath.Join(stateFolder, *writeState)
-	if err := os.MkdirAll(folder, 0o750); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(folder, "state.json"), append(data, '\n'), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, os.MkdirAll(folder, 0o750))
+	stopOn(t, os.WriteFile(filepath.Join(folder, "state.json"), append(data, '\n'), 0o600))
 }
 
 // kindsOf returns the kinds of entries in a state, each with one path.
@@ -519,9 +500,7 @@ func TestStateOfEveryRelease(t *testing.T) {
 				}
 			}
 			w := state.open(t, nil)
-			if err := w.initialize(); err != nil {
-				t.Fatal(err)
-			}
+			stopOn(t, w.initialize())
 			names := map[string]bool{}
 			now := w.answersOf(names)
 			for path, want := range state.Answers {
@@ -558,9 +537,7 @@ func TestStateOfEveryRelease(t *testing.T) {
 			// The mount goes on working.
 			w.settled()
 			w.restart()
-			if err := w.engineNow().tick(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			stopOn(t, w.engineNow().tick(t.Context()))
 			codes("after a tick, and with nothing in memory,")
 			for code, want := range state.Claims {
 				w.secret(code)
@@ -686,46 +663,34 @@ func TestUnknownFieldsAreKept(t *testing.T) {
 					t.Fatalf("%s: %v", path, err)
 				}
 				if path == "mount/state" {
-					state, ok := v.(object)
-					if !ok {
-						t.Fatalf("%s is not an object", path)
-					}
-					delete(state, "has_hooks")
+					delete(aMap(t, v), "has_hooks")
 				}
 				before[path] = toJSON(withFuture(v, false))
 				return []byte(before[path])
 			})
-			if err := w.initialize(); err != nil {
-				t.Fatal(err)
-			}
+			stopOn(t, w.initialize())
 			w.rewriteAll(state)
-			rewritten := map[string]bool{}
+			rewritten, after := map[string]bool{}, w.snapshot()
 			for path, value := range before {
-				entry, err := w.memory.Get(t.Context(), path)
-				if err != nil {
-					t.Fatal(err)
+				entry, there := after[path]
+				if id, isJob := strings.CutPrefix(path, "work/"); isJob && !there {
+					entry, there = after["done/"+id] // the job has finished
 				}
-				if id, isJob := strings.CutPrefix(path, "work/"); isJob && entry == nil {
-					// the job has finished
-					if entry, err = w.memory.Get(t.Context(), "done/"+id); err != nil {
-						t.Fatal(err)
-					}
-				}
-				if entry == nil || string(entry.Value) == value {
+				if !there || entry == value {
 					continue
 				}
 				kind, _, _ := strings.Cut(path, "/")
 				rewritten[kind] = true
 				was, is := map[string]bool{}, map[string]bool{}
 				var old, now any
-				if json.Unmarshal([]byte(value), &old) != nil || json.Unmarshal(entry.Value, &now) != nil {
+				if json.Unmarshal([]byte(value), &old) != nil || json.Unmarshal([]byte(entry), &now) != nil {
 					t.Fatalf("%s is not JSON", path)
 				}
 				futures(old, "", false, was)
 				futures(now, "", false, is)
 				for place := range was {
 					if !is[place] && !goes[kind+place] {
-						t.Errorf("%s, rewritten, has lost what it does not know at %q:\n%s\nwas\n%s", path, place, entry.Value, value)
+						t.Errorf("%s, rewritten, has lost what it does not know at %q:\n%s\nwas\n%s", path, place, entry, value)
 					}
 				}
 			}
@@ -845,9 +810,7 @@ func TestANewerSchemaIsRefused(t *testing.T) {
 				err := w.initialize()
 				said := fmt.Sprint(err)
 				if c.path != "" {
-					if err != nil {
-						t.Fatal(err)
-					}
+					stopOn(t, err)
 					a := w.request(c.op, c.path, c.data)
 					if (a.status != http.StatusInternalServerError) != (c.logged != "") {
 						t.Errorf("a newer %s is answered %s", kind, a)

@@ -21,16 +21,10 @@ import (
 // after a restart, and that a repeated report still counts once.
 func TestUseSurvivesARestart(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, nil)
 	m.wantCodes("VALID VALID", v1, v1)
 	m.tell()
-	id := text(t, m.read("keys/acme")[fieldKeyID])
-	report := object{
-		"verifier": "edge", "boot": "1", "sequence": 1, "reported_through": m.clock.Now().Format(time.RFC3339),
-		"entries": []any{object{fieldKeyID: id, fieldVersion: 1, fieldSource: "eu", "count": 5}},
-	}
+	report := m.reports()(object{fieldKeyID: m.keyID("acme"), fieldVersion: 1, fieldSource: "eu", "count": 5})
 	m.write("usage", report)
 	wants := func() {
 		t.Helper()
@@ -72,11 +66,7 @@ func TestAReportIsAnsweredWhenItsSourcesAreStored(t *testing.T) {
 			m.use(v1, "eu")
 			m.flush()
 			m.rotate("acme", nil)
-			sequence := 0
-			report := func(entries ...any) object {
-				sequence++
-				return object{"verifier": "edge", "boot": "b", "sequence": sequence, "reported_through": clock.Stamp(m.clock.Now()), "entries": entries}
-			}
+			report := m.reports()
 			first := report(object{fieldKeyID: m.read("keys/acme")[fieldKeyID], fieldVersion: 1, fieldSource: "us", "count": 3})
 			faulty.Inject(storetest.Fault{At: 1, WritesOnly: true, Applied: c.applied, Rest: !c.applied})
 			if a := m.request(logical.UpdateOperation, "usage", first); a.status != http.StatusInternalServerError || !strings.Contains(a.errText, "send it again") {
@@ -136,8 +126,7 @@ func TestAnIdleMinuteCostsNothingWithWebhooksToo(t *testing.T) {
 // nor for one that was refused.
 func TestNoEventsAreKeptWhereNobodyIsTold(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	m.refused(badStatus, "update", "webhooks/hook", object{"url": "file:///etc/passwd"}, "url")
 	m.key("acme", nil)
 	m.rotate("acme", nil)
@@ -152,16 +141,12 @@ func TestNoEventsAreKeptWhereNobodyIsTold(t *testing.T) {
 // does not hold up the others. An anomaly is recorded once storage accepts it.
 func TestANoticeThatFailsHoldsNobodyUp(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	faulty := storetest.NewFaulty(memory)
-	m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
+	m, faulty := faultyMount(t)
 	m.role(nil)
 	bad, good := m.key("bad", nil), m.key("good", nil)
 	m.tell()
 	id := m.keyID("bad")
-	faulty.Inject(storetest.Fault{At: 1, Rest: true, Only: func(op storetest.Op) bool {
-		return op.Kind == storetest.Put && op.Path == "key/"+id
-	}})
+	faulty.Inject(storetest.Fault{At: 1, Rest: true, Only: puts("key/" + id)})
 	e := m.engineNow()
 	e.useEvents.found(&anomaly.Finding{Kind: anomaly.UnseenSource, KeyID: id, Version: 1})
 	m.wantCodes("VALID VALID", bad, good)
@@ -187,9 +172,7 @@ func TestANoticeThatFailsHoldsNobodyUp(t *testing.T) {
 // many first uses and reads wait. If even findings fill the queue, the next use is reported.
 func TestAnAlarmIsNotLostAmongSightings(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	leaked := m.key("acme", nil)
+	m, leaked := mountWithAcme(t, nil)
 	m.rotate("acme", nil)
 	m.write("revoke/acme", object{fieldVersion: 1, "compromised": true})
 	m.tell()
@@ -227,9 +210,7 @@ func TestAnAlarmIsNotLostAmongSightings(t *testing.T) {
 func TestFirstUsesThatCannotBeToldHoldNothingUp(t *testing.T) {
 	t.Parallel()
 	for _, crash := range []bool{false, true} {
-		memory := storetest.NewMemory()
-		faulty := storetest.NewFaulty(memory)
-		m := newMountOn(t, memory, faulty, clock.NewManual(epoch))
+		m, faulty := faultyMount(t)
 		m.role(nil)
 		var names, keys []string
 		for i := range 3 * maxFailing {
@@ -237,13 +218,8 @@ func TestFirstUsesThatCannotBeToldHoldNothingUp(t *testing.T) {
 			keys = append(keys, m.key(names[i], nil))
 			m.wantCodes("VALID", keys[i])
 		}
-		m.write("usage", object{
-			"verifier": "edge", "boot": "1", "sequence": 1, "reported_through": clock.Stamp(m.clock.Now()),
-			"entries": []any{object{fieldKeyID: m.keyID("k0"), fieldVersion: 1, fieldSource: "eu", "count": 5}},
-		})
-		faulty.Inject(storetest.Fault{At: 1, Rest: true, Only: func(op storetest.Op) bool {
-			return op.Kind == storetest.Put && strings.HasPrefix(op.Path, "key/")
-		}})
+		m.write("usage", m.reports()(object{fieldKeyID: m.keyID("k0"), fieldVersion: 1, fieldSource: "eu", "count": 5}))
+		faulty.Inject(storetest.Fault{At: 1, Rest: true, Only: puts("key/")})
 		e := m.engineNow()
 		for range 3 {
 			for _, apiKey := range keys {

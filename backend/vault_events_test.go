@@ -53,9 +53,7 @@ func rotateOn(t *testing.T, sender logical.EventSender) (string, string) {
 		Logger: hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: logs}), StorageView: storage, EventsSender: sender,
 		System: &logical.StaticSystemView{DefaultLeaseTTLVal: time.Hour, MaxLeaseTTLVal: time.Hour, PluginEnvironment: &logical.PluginEnvironment{}},
 	}, clock.NewManual(epoch), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, err)
 	t.Cleanup(func() { b.Cleanup(context.WithoutCancel(t.Context())) })
 	id := ""
 	for _, r := range []struct {
@@ -71,13 +69,9 @@ func rotateOn(t *testing.T, sender logical.EventSender) (string, string) {
 		}
 	}
 	e, err := b.engine(t.Context(), storage)
-	if err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, err)
 	e.stopTelling()
-	if err := e.tellOnce(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	stopOn(t, e.tellOnce(t.Context()))
 	return id, logs.String()
 }
 

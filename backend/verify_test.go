@@ -9,8 +9,6 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
@@ -32,17 +30,16 @@ func (m *mount) wantVerdict(presented string, more, want object) {
 // order.
 func TestCodesAreDecidedInTheirOrder(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": []any{"read"}, "overlap_period": "1h", "version_ttl": "2h", "bound_cidrs": []any{"10.0.0.0/8"}, "max_accepted_versions": 4})
+	m := mountWithRole(t, object{"scopes": []any{"read"}, "overlap_period": "1h", "version_ttl": "2h", "bound_cidrs": []any{"10.0.0.0/8"}, "max_accepted_versions": 4})
 	bad := object{"scopes": []any{"admin"}, "source_ip": "192.0.2.1"}
 	good := object{"scopes": []any{"read"}, "source_ip": "10.1.2.3"}
 
 	v1 := m.key("acme", nil)
 	v2 := m.rotate("acme", nil)
 	v3 := m.rotate("acme", nil)
+	m.write("keys/acme", object{"enabled": false})
 	m.write("revoke/acme", object{"version": 1, "compromised": true})
 	m.write("revoke/acme", object{"version": 2})
-	m.write("keys/acme", object{"enabled": false})
 	if id := m.verdict(v1, bad)["key_id"]; id != m.read("keys/acme")["key_id"] {
 		t.Errorf("verify names the key %v", id)
 	}
@@ -69,9 +66,7 @@ func TestCodesAreDecidedInTheirOrder(t *testing.T) {
 // token is not that of a version. Otherwise strangers could find out which ids exist.
 func TestNothingIsToldOfAKeyThatIsNotKnown(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	secret := m.key("acme", nil)
+	m, secret := mountWithAcme(t, nil)
 	body := secret[:len(secret)-token.ChecksumLength]
 	wrong := body[:len(body)-1] + "0"
 	if wrong == body {
@@ -99,10 +94,7 @@ func TestNothingIsToldOfAKeyThatIsNotKnown(t *testing.T) {
 // reading storage.
 func TestGarbageCostsNoStorage(t *testing.T) {
 	t.Parallel()
-	memory := storetest.NewMemory()
-	counting := storetest.NewCounting(memory)
-	m := newMountOn(t, memory, counting, clock.NewManual(epoch))
-	m.role(nil)
+	m, counting := mountThatCounts(t, nil)
 	known := m.key("acme", nil)
 	m.code(known)
 	cost := func(presented string) int {
@@ -111,7 +103,9 @@ func TestGarbageCostsNoStorage(t *testing.T) {
 		m.code(presented)
 		return counting.Total().All()
 	}
-	for _, presented := range []string{known, known[:len(known)-1], known + "x", "imported-looking-0123456789", "", strings.Repeat("x", 1<<20)} {
+	guessed := m.guess()
+	m.code(guessed) // an unknown id is read only once
+	for _, presented := range []string{known, guessed, known[:len(known)-1], known + "x", "imported-looking-0123456789", "", strings.Repeat("x", 1<<20)} {
 		if n := cost(presented); n != 0 {
 			t.Errorf("verify of a string of %d characters costs %d operations", len(presented), n)
 		}
@@ -126,25 +120,11 @@ func TestGarbageCostsNoStorage(t *testing.T) {
 	}
 }
 
-func TestAPendingVersionIsAcceptedAndReportedAsPending(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	v1 := m.key("acme", nil)
-	v2 := m.rotate("acme", object{"activation_delay": "10m"})
-	for presented, state := range map[string]string{v1: "active", v2: "pending"} {
-		if got := m.verdict(presented, nil); got["code"] != "VALID" || got["state"] != state {
-			t.Errorf("verify answers %v, want VALID and %s", got, state)
-		}
-	}
-}
-
 // TestDeadlinesHoldToTheMillisecondWithoutATick checks rule 2 of the design: deadlines are
 // read from the clock, and no job has to enforce them.
 func TestDeadlinesHoldToTheMillisecondWithoutATick(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "version_ttl": "4h"})
+	m := mountWithRole(t, object{"overlap_period": "1h", "version_ttl": "4h"})
 	m.clock.Advance(123 * time.Millisecond)
 	v1 := m.key("acme", nil)
 	v2 := m.rotate("acme", nil)
@@ -164,9 +144,7 @@ func TestDeadlinesHoldToTheMillisecondWithoutATick(t *testing.T) {
 
 func TestALateTickEndsNothingEarlyAndAcceptsNothing(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h"})
 	v2 := m.rotate("acme", nil)
 	m.pass(59 * time.Minute)
 	m.wantCodes("VALID VALID", v1, v2)
@@ -181,8 +159,7 @@ func TestALateTickEndsNothingEarlyAndAcceptsNothing(t *testing.T) {
 
 func TestScopesInForceAreThoseOfKeyAndRoleNow(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": []any{"a:*", "b"}, "overlap_period": "1h"})
+	m := mountWithRole(t, object{"scopes": []any{"a:*", "b"}, "overlap_period": "1h"})
 	whole := m.key("whole", nil)
 	narrow := m.key("narrow", object{"scopes": []any{"a:x", "b"}})
 	scopes := func(presented string) string {
@@ -212,9 +189,7 @@ func TestScopesInForceAreThoseOfKeyAndRoleNow(t *testing.T) {
 
 func TestOverlapScopesOfARoleNarrowOnlyPastTheOverlap(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": []any{"a", "b"}, "overlap_scopes": []any{"a"}, "overlap_period": "1h", "extend_until_drained": true, "max_overlap_period": "3h", "drain_quiet_period": "10m"})
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithAcme(t, object{"scopes": []any{"a", "b"}, "overlap_scopes": []any{"a"}, "overlap_period": "1h", "extend_until_drained": true, "max_overlap_period": "3h", "drain_quiet_period": "10m"})
 	m.rotate("acme", nil)
 	for _, c := range []struct {
 		after time.Duration
@@ -229,8 +204,7 @@ func TestOverlapScopesOfARoleNarrowOnlyPastTheOverlap(t *testing.T) {
 
 func TestKeysBoundToAddresses(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"bound_cidrs": []any{"10.0.0.0/8", "2001:db8::/32"}})
+	m := mountWithRole(t, object{"bound_cidrs": []any{"10.0.0.0/8", "2001:db8::/32"}})
 	presented := m.key("acme", object{"bound_cidrs": []any{"10.1.0.0/16", "192.0.2.7", "2001:db8::1"}})
 	for ip, code := range map[string]string{
 		"10.1.2.3": "VALID", "10.2.0.1": "FORBIDDEN_SOURCE", "192.0.2.7": "FORBIDDEN_SOURCE", "2001:db8::1": "VALID", "2001:DB8:0::1": "VALID", "2001:db8::2": "FORBIDDEN_SOURCE",
@@ -247,34 +221,19 @@ func TestKeysBoundToAddresses(t *testing.T) {
 
 func TestAFloodOfUnknownKeysIsToldToTryAgain(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	known := m.key("acme", nil)
+	m, known := mountWithAcme(t, nil)
 	m = m.reopen() // until the first tick, made-up ids are looked up like all others
 	m.wantCodes("VALID", known)
-	items := make([]any, 1000)
-	limited := 0
-	for round := range 11 {
-		for i := range items {
-			id := "aaaa" + string("0123456789ABCDEF"[round]) + "000" + string(rune('a'+i/100)) + string(rune('a'+i/10%10)) + string(rune('a'+i%10)) + "Z"
-			body := "key_" + id + "_" + strings.Repeat("b", 32)
-			items[i] = object{"api_key": body + token.Checksum(body)}
+	unknown := unknownTokens(t, 11_000)
+	got := codesOf(t, m, unknown)
+	wantEqual(t, "keys within the burst", got["NOT_FOUND"], 10_000)
+	for answer := range got {
+		if answer != "NOT_FOUND" {
+			wantMention(t, "keys above the burst", answer, "try again")
 		}
-		for _, r := range list(t, m.write("verify", object{"batch_input": items})["batch_results"]) {
-			switch one := aMap(t, r); {
-			case one["code"] == "NOT_FOUND":
-			case strings.Contains(toJSON(one["error"]), "try again"):
-				limited++
-			default:
-				t.Fatalf("an unknown key is answered %v", one)
-			}
-		}
-	}
-	if limited != 1000 {
-		t.Errorf("%d of 11000 unknown keys were put off, want those above the burst of 10000", limited)
 	}
 	m.wantCodes("VALID", known) // known keys are not limited
-	last := aMap(t, items[999])
+	last := object{fieldAPIKey: unknown[len(unknown)-1]}
 	if a := m.request(logical.UpdateOperation, "verify", last); a.status != 429 {
 		t.Errorf("a single one is answered %s, want 429", a)
 	}

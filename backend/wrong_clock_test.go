@@ -36,9 +36,7 @@ func TestAKeyRotatesInTimeAfterAWrongClock(t *testing.T) {
 				_, _ = m.engineNow().ticker.Tick(t.Context())
 			}
 			m.read("static-creds/acme")
-			if err := m.engineNow().keeper.ReindexQueued(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			stopOn(t, m.engineNow().keeper.ReindexQueued(t.Context()))
 			m.clock.Advance(24 * time.Hour)
 			m.tick()
 			if version := m.current("acme"); version != 2 {
