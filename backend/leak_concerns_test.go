@@ -111,9 +111,7 @@ func TestAReportEndsWhatAnIncidentStillAccepts(t *testing.T) {
 		if m.code(leaked) != want.code || len(ids) != want.incidents || i["mode"] != "rotate" {
 			t.Errorf("%s: the key is %s, and there are the incidents %v", response, m.code(leaked), ids)
 		}
-		if noted := strings.Count(toJSON(i["timeline"]), "was reported as leaked"); noted != 2-want.incidents {
-			t.Errorf("%s: the timeline is %v", response, i["timeline"])
-		}
+		wantEqual(t, response+": reports in the timeline", strings.Count(toJSON(i["timeline"]), "was reported as leaked"), 2-want.incidents)
 		if a := m.claimed(link); a.status != http.StatusOK || number(t, a.data[fieldVersion]) != 2 || m.current("acme") != 2 {
 			t.Errorf("%s: the link is answered %s", response, a)
 		}

@@ -3,6 +3,7 @@
 package backend
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -63,9 +64,7 @@ func TestALeasedKeyLivesByItsLease(t *testing.T) {
 		t.Errorf("creds answers %s with the lease %+v", without(a.data, "api_key"), a.secret)
 	}
 	presented, id, lease := m.leased(a)
-	if v := m.verdict(presented, nil); v["code"] != "VALID" || v["name"] != nil || v["key_id"] != id || v["expire_time"] != "2026-01-05T01:00:00Z" {
-		t.Errorf("verify answers %v", v)
-	}
+	wantValues(t, "verify", m.verdict(presented, nil), object{"code": "VALID", "name": nil, "key_id": id, "expire_time": "2026-01-05T01:00:00Z"})
 	m.clock.Advance(time.Hour - time.Millisecond)
 	m.wantCodes("VALID", presented)
 	m.clock.Advance(time.Millisecond)
@@ -93,9 +92,7 @@ func TestRenewingALease(t *testing.T) {
 	m.wantCodes("VALID", presented)
 	m.clock.Advance(2 * time.Second)
 	m.wantCodes("EXPIRED", presented)
-	if a := m.renew(lease, time.Hour); a.status != badStatus {
-		t.Errorf("renewing past max_ttl answers %s", a)
-	}
+	wantAnswer(t, "renewing past max_ttl", m.renew(lease, time.Hour), badStatus)
 	m.wantCodes("EXPIRED", presented)
 }
 
@@ -121,9 +118,7 @@ func TestARenewalThatIsRefusedChangesNothing(t *testing.T) {
 			}
 			m.clock.Advance(c.at)
 			stored := m.snapshot()
-			if a := m.renew(lease, 0); a.status != c.want {
-				t.Errorf("the renewal answers %s", a)
-			}
+			wantAnswer(t, "the renewal", m.renew(lease, 0), c.want)
 			if diff := stored.diff(m.snapshot()); (diff != "") != (c.want == http.StatusOK) {
 				t.Errorf("the renewal changed %q", diff)
 			}
@@ -141,9 +136,7 @@ func TestTheLastLeaseEndsWithMaxTTL(t *testing.T) {
 		v1, id, lease1 := m.lease()
 		m.clock.Advance(at)
 		m.renew(lease1, 0)
-		if v := m.verdict(v1, nil); v["expire_time"] != end {
-			t.Errorf("renewed after %s it ends %v", at, v["expire_time"])
-		}
+		wantEqual(t, fmt.Sprintf("renewed after %s it ends", at), m.verdict(v1, nil)["expire_time"], end)
 		v2, lease2 := m.rotateLeased(id, nil)
 		if v := m.verdict(v2, nil); v["expire_time"] != end || lease2.TTL != (2*time.Hour-at).Truncate(time.Second) {
 			t.Errorf("rotated after %s it ends %v with a lease of %s", at, v["expire_time"], lease2.TTL)
@@ -201,9 +194,7 @@ func TestLeasesOfALeasedKeyOverlap(t *testing.T) {
 	}
 	m.clock.Advance(time.Hour)
 	m.wantCodes("RETIRED VALID", v1, v2)
-	if a := m.renew(lease1, time.Hour); a.status != badStatus {
-		t.Errorf("renewing the former lease after its overlap answers %s", a)
-	}
+	wantAnswer(t, "renewing the former lease after its overlap", m.renew(lease1, time.Hour), badStatus)
 	m.endLease(lease1)
 	m.wantCodes("REVOKED VALID", v1, v2) // only the version of that lease
 	v3, lease3 := m.rotateLeased(id, object{"overlap_period": "10m", "reason": "again"})
@@ -245,18 +236,12 @@ func TestLeasedKeysHaveNoName(t *testing.T) {
 	for _, verb := range []string{"rotate", "promote", "rollback", "extend", "retire", "revoke"} {
 		m.refused(http.StatusNotFound, logical.UpdateOperation, verb+"/"+id, nil)
 	}
-	if names := m.list("keys/", nil); len(names) != 0 {
-		t.Errorf("LIST keys is %v", names)
-	}
+	wantEqual(t, "LIST keys", len(m.list("keys/", nil)), 0)
 	m.pass(90 * time.Minute) // leased keys do not rotate by themselves
-	if v := m.verdict(v1, nil); v["code"] != "VALID" || v["superseded_by"] != nil {
-		t.Errorf("verify answers %v", v)
-	}
+	wantValues(t, "verify", m.verdict(v1, nil), object{"code": "VALID", "superseded_by": nil})
 	m.write("roles/r/rotate", nil) // and a job for the role leaves them out
 	m.tick()
-	if job := m.read("roles/r/rotate"); number(t, job["rotated"]) != 0 || number(t, job["skipped"]) != 1 {
-		t.Errorf("the job is %v", job)
-	}
+	wantValues(t, "the job", m.read("roles/r/rotate"), object{"rotated": 0, "skipped": 1})
 }
 
 func TestLeasesThatCannotBe(t *testing.T) {
@@ -272,17 +257,11 @@ func TestLeasesThatCannotBe(t *testing.T) {
 	}
 	gone := *lease
 	gone.InternalData = object{"secret_type": leasedKeyType, "key_id": "aaaaaaaaaaaa", "version": 1}
-	if a := m.endLease(&gone); a.status != http.StatusNoContent {
-		t.Errorf("revoking a lease whose key is gone answers %s", a)
-	}
-	if a := m.renew(&gone, 0); a.status != http.StatusNotFound {
-		t.Errorf("renewing a lease whose key is gone answers %s", a)
-	}
+	wantAnswer(t, "revoking a lease whose key is gone", m.endLease(&gone), http.StatusNoContent)
+	wantAnswer(t, "renewing a lease whose key is gone", m.renew(&gone, 0), http.StatusNotFound)
 	future := *lease
 	future.InternalData = join2(lease.InternalData, object{"version": 9})
-	if a := m.endLease(&future); a.status != http.StatusNoContent {
-		t.Errorf("revoking the lease of a version that is not there answers %s", a)
-	}
+	wantAnswer(t, "revoking the lease of a version that is not there", m.endLease(&future), http.StatusNoContent)
 }
 
 // TestRevokingAllLeasesLeavesNothing checks what "vault lease revoke -prefix" and "vault

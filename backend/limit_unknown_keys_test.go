@@ -60,12 +60,8 @@ func TestAReadThatFindsAKeyCostsItsCallerNothing(t *testing.T) {
 	if got := codesOf(t, cold, unknownTokens(t, missBurst-50)); got["NOT_FOUND"] != missBurst-50 {
 		t.Fatalf("unknown keys: %v", got)
 	}
-	if got := codesOf(t, cold, keys); got["VALID"] != len(keys) {
-		t.Errorf("valid keys after a start: %v", got)
-	}
-	if got := codesOf(t, cold, unknownTokens(t, 100)); got["NOT_FOUND"] != 50 {
-		t.Errorf("unknown keys beyond the limit: %v", got)
-	}
+	wantEqual(t, "valid keys after a start", codesOf(t, cold, keys)["VALID"], len(keys))
+	wantEqual(t, "unknown keys beyond the limit", codesOf(t, cold, unknownTokens(t, 100))["NOT_FOUND"], 50)
 }
 
 // TestAMadeUpIDCostsNoRead checks that made-up ids cost no read of storage and use up no
@@ -78,9 +74,7 @@ func TestAMadeUpIDCostsNoRead(t *testing.T) {
 		t.Helper()
 		counting.Reset()
 		const n = 20_000
-		if got := codesOf(t, m, unknownTokens(t, n)); got["NOT_FOUND"] != n {
-			t.Errorf("%s: unknown keys are answered %v", when, got)
-		}
+		wantEqual(t, when, codesOf(t, m, unknownTokens(t, n))["NOT_FOUND"], n)
 		if reads := counting.Total().Reads(); reads > n/500 {
 			t.Errorf("%s: %d reads for %d unknown keys", when, reads, n)
 		}
@@ -100,10 +94,6 @@ func TestATokenOfAnotherMountThatWasImportedIsVerifiedFromTheCache(t *testing.T)
 	codesOf(t, m, []string{foreign, foreign})
 	counting.Reset()
 	many := slices.Repeat([]string{foreign}, 2*missBurst)
-	if got := codesOf(t, m, many); got["VALID"] != len(many) {
-		t.Errorf("verified: %v", got)
-	}
-	if n := counting.Total().All(); n != 0 {
-		t.Errorf("it took %d storage operations", n)
-	}
+	wantEqual(t, "verified", codesOf(t, m, many)["VALID"], len(many))
+	wantEqual(t, "storage operations", counting.Total().All(), 0)
 }

@@ -45,9 +45,7 @@ func TestTheFirstImportWaitsForVerifiers(t *testing.T) {
 	if m.write("import", object{"batch_input": []any{item("first"), item("second")}}); paused != store.MarksLife-time.Second {
 		t.Errorf("the first imports waited for %s", paused)
 	}
-	if marks() != nil {
-		t.Error("a mount with imports tells marks")
-	}
+	wantEqual(t, "the marks of a mount with imports", marks(), nil)
 	if m.write("keys/third", without(item("third"), "name")); paused != store.MarksLife-time.Second {
 		t.Errorf("a later import waited, too: %s in all", paused)
 	}
@@ -112,9 +110,7 @@ func TestAfterAStartTheFirstImportWaitsForTheLeaderBefore(t *testing.T) {
 	t.Parallel()
 	m := mountWithRole(t, nil)
 	m = m.reopen()
-	if got := m.ok(logical.ReadOperation, "sync", object{"verifier": "edge"}); got["id_marks"] != nil {
-		t.Error("marks are told before it is known who made keys")
-	}
+	wantEqual(t, "marks before it is known who made keys", m.ok(logical.ReadOperation, "sync", object{"verifier": "edge"})["id_marks"], nil)
 	stopOn(t, m.engineNow().tick(t.Context()))
 	if got := m.ok(logical.ReadOperation, "sync", object{"verifier": "edge"}); got["id_marks"] == nil {
 		t.Error("no marks are told after the first tick")

@@ -73,20 +73,14 @@ func TestTheReasonOfARefusalIsThatOfItsTime(t *testing.T) {
 				t.Fatalf("verify answers %v", got)
 			}
 			before := m.refusedClients()
-			if got := m.why(code); got != tc.want {
-				t.Errorf("at first it is %q, want %q", got, tc.want)
-			}
+			wantEqual(t, "at first", m.why(code), tc.want)
 			m.clock.Advance(time.Minute)
 			if code != "DISABLED" && code != "EXPIRED" { // such keys cannot be rotated
 				m.rotate("acme", nil)
 			}
 			m.write("revoke/acme", object{fieldVersion: 1, fieldForce: true})
-			if got := m.why(code); got != tc.want {
-				t.Errorf("after the end of the version it is %q, want %q", got, tc.want)
-			}
-			if got := m.refusedClients(); got != before {
-				t.Errorf("after the end of the version refused is %q, before it was %q", got, before)
-			}
+			wantEqual(t, "after the end of the version", m.why(code), tc.want)
+			wantEqual(t, "refused after the end of the version", m.refusedClients(), before)
 		})
 	}
 }
@@ -114,9 +108,7 @@ func TestAClientThatChangedByItselfNeedsNoHelp(t *testing.T) {
 		for range 2 {
 			m.pass(75 * time.Second)
 			m.flush()
-			if got := m.refusedClients() + m.why("RETIRED") + ", " + m.needs(); got != "false none, safe none" {
-				t.Errorf("reported %t: %s", reported, got)
-			}
+			wantEqual(t, fmt.Sprintf("reported %t", reported), m.refusedClients()+m.why("RETIRED")+", "+m.needs(), "false none, safe none")
 			m = m.reopen()
 		}
 	}
@@ -141,9 +133,7 @@ func TestAnotherClientProvesNothing(t *testing.T) {
 		m.use(v2, "")
 	}
 	for when := range 2 {
-		if got := m.why("RETIRED") + ", " + m.needs(); got != "true extend 1 unsure, refused extend 1" {
-			t.Errorf("%d restarts later: %s", when, got)
-		}
+		wantEqual(t, fmt.Sprintf("%d restarts later", when), m.why("RETIRED")+", "+m.needs(), "true extend 1 unsure, refused extend 1")
 		if when == 0 && m.refusedClients() != "acme RETIRED by [version]" {
 			t.Errorf("refused is %q", m.refusedClients())
 		}
@@ -151,9 +141,7 @@ func TestAnotherClientProvesNothing(t *testing.T) {
 		m = m.reopen()
 	}
 	m.pass(4 * time.Hour)
-	if got := m.refusedClients() + m.needs(); got != "safe none" {
-		t.Errorf("a day after the refusal: %s", got)
-	}
+	wantEqual(t, "a day after the refusal", m.refusedClients()+m.needs(), "safe none")
 }
 
 // TestAfterARestartTheVersionOfAClientIsKnown has a client that uses version 1, and a version 2 that
@@ -169,15 +157,11 @@ func TestAfterARestartTheVersionOfAClientIsKnown(t *testing.T) {
 	m.pass(time.Minute)
 	for range 2 {
 		m.flush()
-		if got := m.why("RETIRED") + ", " + m.needs(); got != "true extend 1, refused extend 1" {
-			t.Errorf("it is %s", got)
-		}
+		wantEqual(t, "the refusal and the rollover", m.why("RETIRED")+", "+m.needs(), "true extend 1, refused extend 1")
 		m = m.reopen()
 	}
 	m.write("extend/acme", object{fieldVersion: 1, "overlap_period": m.read("rollovers/acme")[fieldExtendPeriod]})
-	if got := m.use(v1, "eu"); got != "VALID" {
-		t.Errorf("extended, it is %s", got)
-	}
+	wantEqual(t, "after the extension", m.use(v1, "eu"), "VALID")
 }
 
 // TestAClientThatHasNotComeBackIsMissing has a client that comes once a day. Its old version ends in
@@ -192,17 +176,11 @@ func TestAClientThatHasNotComeBackIsMissing(t *testing.T) {
 			m.use(v2, "web")
 		}
 		m.pass(110 * time.Minute)
-		if got := m.needs(); got != "late extend 1" {
-			t.Errorf("before the end, another client %t: %s", other, got)
-		}
+		wantEqual(t, fmt.Sprintf("before the end, another client %t", other), m.needs(), "late extend 1")
 		m.pass(11 * time.Minute)
-		if got := m.needs(); got != "missing extend 1" {
-			t.Errorf("after the end, another client %t: %s", other, got)
-		}
+		wantEqual(t, fmt.Sprintf("after the end, another client %t", other), m.needs(), "missing extend 1")
 		m.use(v2, "nightly")
-		if got := m.needs(); got != "safe none" {
-			t.Errorf("after it has changed, another client %t: %s", other, got)
-		}
+		wantEqual(t, fmt.Sprintf("after it has changed, another client %t", other), m.needs(), "safe none")
 	}
 }
 
@@ -230,9 +208,7 @@ func TestALeakedVersionIsNeverExtended(t *testing.T) {
 	m.use(text(t, m.read("static-creds/acme")[fieldAPIKey]), "eu")
 	m.tell()
 	m.use(v1, "eu")
-	if got := m.why("COMPROMISED"); got != "true investigate unsure" {
-		t.Errorf("the client has its new key, and somebody uses the old one: %s", got)
-	}
+	wantEqual(t, "the client has its new key, and somebody uses the old one", m.why("COMPROMISED"), "true investigate unsure")
 }
 
 // TestWhatAPersonHasDoneIsShown checks for each thing with which a person refuses a client that the
@@ -287,9 +263,7 @@ func TestWhatIsExtendedIsPossible(t *testing.T) {
 		m.rotate("acme", nil)
 		m.pass(115 * time.Minute)
 		r := m.read("rollovers/acme")
-		if r[fieldHelp] != want {
-			t.Errorf("with max_overlap_period=%s help is %v", most, r[fieldHelp])
-		}
+		wantEqual(t, fmt.Sprintf("with max_overlap_period=%s help", most), r[fieldHelp], want)
 		if want == "extend" {
 			m.clock.Advance(2 * time.Minute)
 			m.write("extend/acme", object{fieldVersion: 1, "overlap_period": r[fieldExtendPeriod]})
@@ -310,15 +284,11 @@ func TestAClientWhoseAddressWasAddedIsHelped(t *testing.T) {
 	}
 	m.clock.Advance(30 * time.Second)
 	m.write("keys/acme", object{"bound_cidrs": "203.0.113.0/24,198.51.100.7"})
-	if got := m.why("FORBIDDEN_SOURCE"); got != "true allow" {
-		t.Errorf("nobody has seen the client since: %s", got)
-	}
+	wantEqual(t, "nobody has seen the client since", m.why("FORBIDDEN_SOURCE"), "true allow")
 	m.clock.Advance(time.Minute)
 	m.write("usage", report(object{fieldKeyID: id, fieldVersion: 1, fieldSource: "eu", "count": 5}))
 	m.clock.Advance(5 * time.Second)
-	if got := m.refusedClients() + m.why("FORBIDDEN_SOURCE"); got != "false none" {
-		t.Errorf("it is accepted, and %s", got)
-	}
+	wantEqual(t, "once it is accepted", m.refusedClients()+m.why("FORBIDDEN_SOURCE"), "false none")
 }
 
 // TestTimesAreWholeSeconds checks the times in the answers that people and scripts read.
@@ -358,9 +328,7 @@ func TestOfSeveralOldVersionsTheFirstToEndCounts(t *testing.T) {
 		if second == "300h" {
 			m.clock.Advance(20 * time.Hour)
 		}
-		if got := m.needs(); got != want {
-			t.Errorf("the second version is accepted for %s: %s, want %s, of %v", second, got, want, m.leaving())
-		}
+		wantEqual(t, "with a second overlap of "+second, m.needs(), want)
 	}
 }
 
@@ -375,16 +343,12 @@ func TestAnUndecidedIncidentIsALeak(t *testing.T) {
 		m.write("incidents/log", object{"mode": "decide", "tokens": v1})
 		m.pass(4 * time.Second)
 		m.use(v1, "eu")
-		if got := m.why("RETIRED") + ", " + m.needs(); got != "true handover, refused handover 1" {
-			t.Errorf("it is %s", got)
-		}
+		wantEqual(t, "the refusal and the rollover", m.why("RETIRED")+", "+m.needs(), "true handover, refused handover 1")
 		r := m.read("rollovers/acme")
 		if old := aMap(t, list(t, r["versions"])[0]); r[fieldIncident] != "log" || old[fieldIncident] != "log" || old[fieldExtendPeriod] != nil {
 			t.Errorf("its rollover is %v", r)
 		}
-		if one := aMap(t, list(t, m.read("refusals")["keys"])[0]); one[fieldHelp] != "handover" || one[fieldIncident] != "log" {
-			t.Errorf("refusals answers %v", one)
-		}
+		wantValues(t, "refusals", aMap(t, list(t, m.read("refusals")["keys"])[0]), object{fieldHelp: "handover", fieldIncident: "log"})
 		m.refused(http.StatusBadRequest, logical.UpdateOperation, path, data, "has leaked (incident log)", "action=close")
 		m.write("incidents/log", object{"action": "close", "reason": "a false alarm"})
 		m.write(path, data)
@@ -437,9 +401,7 @@ func TestAConfirmationIsThatOfOneClient(t *testing.T) {
 	m.clock.Advance(time.Second)
 	m.use(v2, "web")
 	m.write("confirm/acme", object{"instance": "web-1", "version": 2})
-	if got := m.why("RETIRED"); got != "true extend 1" {
-		t.Errorf("batch is still refused: %s", got)
-	}
+	wantEqual(t, "batch is still refused", m.why("RETIRED"), "true extend 1")
 }
 
 // TestTheSecondClientOfALeakedKeyIsNoThief has a client that has not changed yet, and somebody who has
@@ -454,8 +416,6 @@ func TestTheSecondClientOfALeakedKeyIsNoThief(t *testing.T) {
 		m.use(text(t, m.read("static-creds/acme")[fieldAPIKey]), "web")
 		m.tell()
 		m.use(v1, source)
-		if got := m.why("COMPROMISED"); got != want {
-			t.Errorf("%s: %s, want %s", source, got, want)
-		}
+		wantEqual(t, source, m.why("COMPROMISED"), want)
 	}
 }

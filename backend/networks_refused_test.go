@@ -5,7 +5,6 @@ package backend
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 )
@@ -47,9 +46,7 @@ func TestNetworksOfRefusedUsesAreKeptApart(t *testing.T) {
 	m.flush()
 	m = m.reopen()
 	refusedFrom(true, "198.51.100.0/24", "192.0.2.0/24")
-	if why := evidenceOfItem(t, m.read("incidents/leak"), "quiet"); !strings.Contains(why, "from eu, by a client in 198.51.100.0/24;") {
-		t.Errorf("the incident says %q", why)
-	}
+	wantMention(t, "the incident says", evidenceOfItem(t, m.read("incidents/leak"), "quiet"), "from eu, by a client in 198.51.100.0/24;")
 	report(object{"networks_complete": true}) // as released verifiers do
 	refusedFrom(false, "198.51.100.0/24", "192.0.2.0/24")
 

@@ -71,9 +71,7 @@ func TestUsageNamesTheNetworksOfClients(t *testing.T) {
 	report(object{"count": 0, "networks": []any{"192.0.2.0/24"}, "networks_complete": true})
 	m.wantNetworks("other", "us", true, "192.0.2.0/24", "203.0.113.0/24", "2001:db8:2::/48")
 	for _, bad := range []any{"home", "203.0.0.0/16", "2001:db8::/32"} {
-		if got := toJSON(report(object{"networks": []any{bad}})["errors"]); !strings.Contains(got, "networks must be in CIDR notation") {
-			t.Errorf("networks=%s answers %s", bad, got)
-		}
+		wantMention(t, fmt.Sprint("networks=", bad), toJSON(report(object{"networks": []any{bad}})["errors"]), "networks must be in CIDR notation")
 	}
 	report(nil) // as older verifiers do
 	m.wantNetworks("other", "us", false, "192.0.2.0/24", "203.0.113.0/24", "2001:db8:2::/48")
@@ -85,9 +83,7 @@ func TestClientNetworksCanBeOff(t *testing.T) {
 	t.Parallel()
 	m, acme := mountWithAcme(t, nil)
 	told := func() any { return m.read("sync")["client_networks"] }
-	if got := told(); got != "masked" {
-		t.Errorf("sync says %v", got)
-	}
+	wantEqual(t, "sync says", told(), "masked")
 	m.refused(badStatus, logical.UpdateOperation, "config", object{"client_networks": "full"}, "client_networks must be masked or off")
 	m.write("config", object{"client_networks": "off"})
 	for range 2 {
@@ -107,9 +103,7 @@ func TestClientNetworksCanBeOff(t *testing.T) {
 		t.Errorf("the history of an exchange is %s", told)
 	}
 	m.request(logical.PatchOperation, "config", object{"client_networks": nil})
-	if got := told(); got != "masked" {
-		t.Errorf("after a reset, sync says %v", got)
-	}
+	wantEqual(t, "after a reset, sync says", told(), "masked")
 }
 
 // TestAForgottenServerIsNamed checks that a rollover names the network of the only one of forty servers
@@ -191,9 +185,7 @@ func TestANightlyJobIsNamed(t *testing.T) {
 	}
 	use(v2, "203.0.113.7")
 	use(v2, "203.0.113.7")
-	if left := list(t, m.read("rollovers/acme")["laggards"]); len(left) != 0 {
-		t.Errorf("two days later, the laggards are %s", toJSON(left))
-	}
+	wantEqual(t, "two days later, the laggards", len(list(t, m.read("rollovers/acme")["laggards"])), 0)
 	m.clock.Advance(156 * time.Hour)
 	use(v2, "203.0.113.7")
 	use(v1, "192.0.2.7")

@@ -59,9 +59,7 @@ func TestTheScheduleCountsFromTheFirstUse(t *testing.T) {
 	planned := m.read("keys/acme")[fieldNextRotation]
 	m.clock.Advance(wholeDay)
 	offered := text(t, m.exchange(first)[fieldAPIKey])
-	if next := m.read("keys/acme")[fieldNextRotation]; next != planned {
-		t.Errorf("the exchange has moved the rotation from %v to %v", planned, next)
-	}
+	wantEqual(t, "the rotation after the exchange", m.read("keys/acme")[fieldNextRotation], planned)
 	m.clock.Advance(80 * wholeDay)
 	m.startUsing(offered, time.Minute)
 	shown := m.read("keys/acme")
@@ -103,9 +101,7 @@ func TestAnExchangeFromElsewhereIsDoubtful(t *testing.T) {
 		if a := m.held(rotateSelfPattern, first, "10.0.0.1", address); a.status != http.StatusOK {
 			t.Fatalf("rotate-self answers %s", a)
 		}
-		if got := number(t, m.write(claimPattern, object{"code": code})[fieldVersion]); got != want {
-			t.Errorf("after an exchange from %s, a link gives version %d, want %d", address, got, want)
-		}
+		wantEqual(t, "a link after an exchange from "+address, m.write(claimPattern, object{"code": code})[fieldVersion], want)
 		found := m.findings("acme")
 		if len(found) != 2-want || want == 1 && !strings.Contains(found[0], "version 1 was exchanged for a newer one from 192.0.2.0/24") {
 			t.Errorf("after an exchange from %s, the findings are %q", address, found)
@@ -135,19 +131,13 @@ func TestALostAnswerToAClaimCanBeAskedForAgain(t *testing.T) {
 	}
 	m.rotate("acme", nil)
 	m.pass(9 * time.Minute)
-	if a := claims("mine"); a.data[fieldAPIKey] != second {
-		t.Errorf("the repetition is answered %s", a)
-	}
+	wantEqual(t, "the repetition", claims("mine").data[fieldAPIKey], second)
 	if told := toJSON(m.read("history/acme")); strings.Count(told, "claim.redeemed") != 1 || strings.Contains(told, "claim.reused") {
 		t.Errorf("the history is %s", told)
 	}
-	if a := claims("another"); a.errText != errNoClaim.Error() {
-		t.Errorf("another client is answered %s", a)
-	}
+	wantEqual(t, "another client", claims("another").errText, errNoClaim.Error())
 	m.pass(time.Minute)
-	if a := claims("mine"); a.errText != errNoClaim.Error() {
-		t.Errorf("after ten minutes, the repetition is answered %s", a)
-	}
+	wantEqual(t, "after ten minutes, the repetition", claims("mine").errText, errNoClaim.Error())
 }
 
 func TestAnOperatorIsToldWhatTheCustomerHasJustGot(t *testing.T) {

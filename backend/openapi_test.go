@@ -17,7 +17,7 @@ import (
 
 // TestOpenAPIHasTheFieldsOfEachOperationInPlace checks the document as Vault gets it from
 // an external plugin. It arrives as JSON, and the SDK loses all references when it reads
-// that, so each operation must have its fields itself.
+// that, so each operation must have its fields itself. Each also has a name of its own.
 func TestOpenAPIHasTheFieldsOfEachOperationInPlace(t *testing.T) {
 	t.Parallel()
 	m := newMount(t)
@@ -28,6 +28,18 @@ func TestOpenAPIHasTheFieldsOfEachOperationInPlace(t *testing.T) {
 		stopOn(t, err)
 		if len(doc.Components.Schemas) > 0 {
 			t.Errorf("schemas without a use: %v", slices.Collect(maps.Keys(doc.Components.Schemas)))
+		}
+		seen := map[string]string{}
+		for url, item := range doc.Paths {
+			for _, op := range []*framework.OASOperation{item.Get, item.Post, item.Delete, item.Patch} {
+				switch {
+				case op == nil:
+				case op.OperationID == "" || seen[op.OperationID] != "":
+					t.Errorf("%s: the operation id %q is that of %s", url, op.OperationID, seen[op.OperationID])
+				default:
+					seen[op.OperationID] = url
+				}
+			}
 		}
 		checked := 0
 		for _, p := range m.Paths {

@@ -49,7 +49,7 @@ func TestAFilingThatCannotBeMadeIsTriedAgain(t *testing.T) {
 	m, faulty := faultyMount(t)
 	m.role(nil)
 	m.key("a", nil)
-	id := text(t, m.read("keys/a")[fieldKeyID])
+	id := m.keyID("a")
 	e := m.opened()
 	e.store.Invalidate("key/" + id)
 	faulty.Inject(storetest.Fault{At: 1, Rest: true})
@@ -58,9 +58,7 @@ func TestAFilingThatCannotBeMadeIsTriedAgain(t *testing.T) {
 		t.Fatal("the filing succeeded")
 	}
 	faulty.Heal()
-	if len(e.store.Reindex.Items()) != 1 {
-		t.Error("the key is forgotten")
-	}
+	wantEqual(t, "keys that wait to be filed", len(e.store.Reindex.Items()), 1)
 }
 
 // TestAPanicHoldsUpNoOtherSighting checks that a key whose change causes a panic does not keep what

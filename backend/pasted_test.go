@@ -55,9 +55,7 @@ func TestMapsAreCutAtCommasOnlyWhereEachPartIsAPair(t *testing.T) {
 			if text, ok := c.given.(string); a.status >= 300 || warned != (ok && slices.Contains(divided, text)) {
 				t.Errorf("%s of %s: %q is answered %s", field, path, c.given, a)
 			}
-			if got := m.read(path)[field]; !same(got, c.want) {
-				t.Errorf("%s of %s: %q is kept as %v", field, path, c.given, got)
-			}
+			wantEqual(t, fmt.Sprintf("%s of %s: %q is kept as", field, path, c.given), m.read(path)[field], c.want)
 		}
 	}
 	for _, bad := range []any{"novalue", "a,b", "=x", "x=1,x=2", []any{"x=1", "novalue"}, []any{5}, `{"x":5}`, "x=1,=2"} {
@@ -76,28 +74,18 @@ func TestTheNameOfAKeyMayBeAnEMailAddress(t *testing.T) {
 	m.write("extend/"+name, object{"version": 1, "overlap_period": "30h"})
 	m.write("rollback/"+name, nil)
 	m.write("confirm/"+name, object{"version": 1})
-	if got := m.read("static-creds/" + name); got["api_key"] != v1 {
-		t.Errorf("static-creds answers version %v", got["version"])
-	}
-	if got := m.write("verify", object{"api_key": v2})["name"]; got != name {
-		t.Errorf("verify says %v", got)
-	}
+	wantEqual(t, "static-creds", m.read("static-creds/" + name)["api_key"], v1)
+	wantEqual(t, "verify says", m.write("verify", object{"api_key": v2})["name"], name)
 	for _, path := range []string{"keys/", "usage/", "history/", "rollovers/"} {
 		m.read(path + name)
 	}
 	m.write("revoke/"+name, object{"version": 2})
 	m.patch("keys/"+name, object{"custom_metadata": object{"a": "b"}})
 	m.key("bob@example.com", nil)
-	if got := m.list("keys", nil); !slices.Equal(got, []string{"bob@example.com", name}) {
-		t.Errorf("the list is %q", got)
-	}
-	if got := m.list("keys", object{"after": "bob@example.com", "role": "r"}); !slices.Equal(got, []string{name}) {
-		t.Errorf("after bob come %q", got)
-	}
+	wantEqual(t, "the list", m.list("keys", nil), []string{"bob@example.com", name})
+	wantEqual(t, "after bob come", m.list("keys", object{"after": "bob@example.com", "role": "r"}), []string{name})
 	done := m.write("import", object{"batch_input": []any{object{"name": "eve+1@example.com", "role": "r", "import_key": "legacy-token-0123456789"}}})
-	if number(t, done["imported"]) != 1 {
-		t.Errorf("the import answers %v", done)
-	}
+	wantEqual(t, "the import", done["imported"], 1)
 	m.write("webhooks/hook", object{"url": "https://hook.invalid", "enabled": false, "keys": []any{name, "*@example.com"}})
 	m.remove("keys/" + name)
 
@@ -119,9 +107,7 @@ func TestWhatWrapsAValueDecidesNothing(t *testing.T) {
 		for _, form := range pastedForms(presented) {
 			m.wantCodes("VALID", form)
 			batch := m.write("verify", object{"batch_input": []any{object{"api_key": form}}})
-			if got := fmt.Sprint(batch["batch_results"]); !strings.Contains(got, "VALID") {
-				t.Errorf("%q in a batch is %s", form, got)
-			}
+			wantMention(t, fmt.Sprintf("%q in a batch", form), fmt.Sprint(batch["batch_results"]), "VALID")
 		}
 	}
 	m.wantCodes("MALFORMED", own[:20]+"\n"+own[20:])
@@ -149,7 +135,7 @@ func TestWhatWrapsAValueDecidesNothing(t *testing.T) {
 		m.wantCodes("VALID", "digest-of-"+legacy)
 	}
 	m.refused(badStatus, logical.UpdateOperation, "keys/new", object{"role": "r", "import_sha256": own}, "import_sha256", "base64")
-	if id := text(t, m.read("keys/own")["key_id"]); len(list(t, m.write("lookup", object{"key_ids": []any{" " + id + "\n"}})["records"])) != 1 {
+	if id := m.keyID("own"); len(list(t, m.write("lookup", object{"key_ids": []any{" " + id + "\n"}})["records"])) != 1 {
 		t.Error("white space round an id hides its key")
 	}
 }
@@ -179,13 +165,9 @@ func TestASideFieldThatCannotBeReadWithholdsNoVerdict(t *testing.T) {
 	m.remove("keys/gone")
 
 	for _, ip := range []string{"192.0.2.7", "192.0.2.7:443", " 192.0.2.7\n", `"192.0.2.7"`, "[192.0.2.7]", "2001:db8::1", "[2001:db8::1]", "[2001:db8::1]:443", "::ffff:192.0.2.7", "[::ffff:192.0.2.7]:80", "2001:db8::1%eth0"} {
-		if got := m.verdict(bound, object{"source_ip": ip})["code"]; got != "VALID" {
-			t.Errorf("from %q it is %v", ip, got)
-		}
+		wantEqual(t, fmt.Sprintf("from %q", ip), m.verdict(bound, object{"source_ip": ip})["code"], "VALID")
 	}
-	if got := m.verdict(bound, object{"source_ip": "198.51.100.1:443"})["code"]; got != "FORBIDDEN_SOURCE" {
-		t.Errorf("from another address it is %v", got)
-	}
+	wantEqual(t, "from another address", m.verdict(bound, object{"source_ip": "198.51.100.1:443"})["code"], "FORBIDDEN_SOURCE")
 
 	const junk = "no source é"
 	for _, c := range []struct {
@@ -217,9 +199,7 @@ func TestASideFieldThatCannotBeReadWithholdsNoVerdict(t *testing.T) {
 		item := m.send(logical.UpdateOperation, "verify", object{"batch_input": []any{object{"api_key": free}, ask}})
 		second := aMap(t, list(t, item.data["batch_results"])[1])
 		if strings.ToLower(c.want) == c.want { // a field
-			if a.status != badStatus || !strings.Contains(a.errText, c.want) {
-				t.Errorf("%v is answered %s, and not that %s is at fault", c.side, a, c.want)
-			}
+			wantAnswer(t, fmt.Sprint(c.side), a, badStatus, c.want)
 			if number(t, second["index"]) != 1 || !strings.Contains(fmt.Sprint(second["error"]), c.want) || second["name"] == nil {
 				t.Errorf("%v in a batch is answered %v", c.side, second)
 			}
@@ -235,9 +215,7 @@ func TestASideFieldThatCannotBeReadWithholdsNoVerdict(t *testing.T) {
 				t.Errorf("%v: %s is ignored without a warning, but %q", c.side, field, warned)
 			}
 		}
-		if !strings.Contains(strings.Join(item.warnings, " "), "index 1") {
-			t.Errorf("%v: the warning of a batch does not name the index: %q", c.side, item.warnings)
-		}
+		wantMention(t, fmt.Sprint("the warnings of a batch with ", c.side), strings.Join(item.warnings, " "), "index 1")
 	}
 	m.refused(badStatus, logical.UpdateOperation, "verify", object{"source": junk}, "api_key is required")
 	m.refused(badStatus, logical.UpdateOperation, "verify", object{"batch_input": []any{}, "source": 5}, "exclude each other")
@@ -282,9 +260,7 @@ func TestFaultsInABatchNameTheItem(t *testing.T) {
 func TestFaultsOfDurationsNameDays(t *testing.T) {
 	t.Parallel()
 	m := mountWithRole(t, object{"rollback_window": "30d"})
-	if got := number(t, m.read("roles/r")["rollback_window"]); got != 30*24*3600 {
-		t.Errorf("30d are %d seconds", got)
-	}
+	wantEqual(t, "30d in seconds", m.read("roles/r")["rollback_window"], 30*24*3600)
 	for _, bad := range []any{"1w", "soon", "1.5s", -1, true} {
 		m.refused(badStatus, logical.UpdateOperation, "roles/r", object{"rollback_window": bad}, "rollback_window", `"30d"`)
 	}

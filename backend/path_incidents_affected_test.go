@@ -36,9 +36,7 @@ func TestAnIncidentNamesItsKeysWhereItIsAsked(t *testing.T) {
 		m.key("globex", nil)
 		m.rotate("acme", nil)
 		m.write("incidents/i", join2(object{"keys": "acme,globex", "reason": "x"}, tc.mode))
-		if got := m.read("incidents/i"); got["affected"] != nil {
-			t.Errorf("%v: nobody has asked, and it answers %v", tc.mode, got["affected"])
-		}
+		wantEqual(t, fmt.Sprintf("%v: keys that nobody has asked for", tc.mode), m.read("incidents/i")["affected"], nil)
 		look := func(want string, later bool) {
 			t.Helper()
 			all := m.affectedKeys("i", 5)
@@ -92,9 +90,7 @@ func TestAnIncidentSaysThatItsKeysAreDisabled(t *testing.T) {
 	} {
 		m.write(tc.path, object{"enabled": tc.enabled})
 		k := aMap(t, m.affectedKeys("i", 1)[0])
-		if got := fmt.Sprint(k["accepted"], " ", k["disabled"]); got != tc.want {
-			t.Errorf("after %s enabled=%v it is %s, want %s", tc.path, tc.enabled, got, tc.want)
-		}
+		wantEqual(t, fmt.Sprintf("after %s enabled=%v", tc.path, tc.enabled), fmt.Sprint(k["accepted"], " ", k["disabled"]), tc.want)
 	}
 }
 
@@ -106,9 +102,7 @@ func TestAnIncidentNamesTheSuccessorThatAnotherOneMade(t *testing.T) {
 	look := func(id, want string) {
 		t.Helper()
 		k := aMap(t, m.affectedKeys(id, 1)[0])
-		if got := fmt.Sprint(k["versions"], " ", k["accepted"], " ", k["successor"], " ", k["ended_by"]); got != want {
-			t.Errorf("in %s the key is %s, want %s", id, got, want)
-		}
+		wantEqual(t, id, fmt.Sprint(k["versions"], " ", k["accepted"], " ", k["successor"], " ", k["ended_by"]), want)
 	}
 	m.write("incidents/undecided", object{"tokens": token, "mode": "decide"})
 	look("undecided", "[1] true <nil> <nil>")

@@ -31,22 +31,16 @@ func TestAMovedKeyKeepsItsVersionsAndFollowsItsNewRole(t *testing.T) {
 	m.pass(time.Hour)
 	m.write("keys/acme", toPro) // changes nothing, also not the next rotation
 	m = m.reopen()
-	if k := m.read("keys/acme"); !same(k["versions"], before) || k[fieldNextRotation] != "2026-01-05T05:00:00Z" {
-		t.Errorf("after the move, the key is %v; its versions were %v", k, before)
-	}
+	wantValues(t, "after the move", m.read("keys/acme"), object{"versions": before, fieldNextRotation: "2026-01-05T05:00:00Z"})
 	for _, apiKey := range []string{first, second} {
-		if v := m.verdict(apiKey, nil); v[fieldRole] != "pro" || !same(v[fieldScopes], []string{"read", "trade"}) {
-			t.Errorf("verify answers %v", v)
-		}
+		wantValues(t, "verify", m.verdict(apiKey, nil), object{fieldRole: "pro", fieldScopes: []string{"read", "trade"}})
 	}
 	m.remove("roles/r")
 	m.pass(time.Hour + time.Minute)
 	if k := text(t, m.read("static-creds/acme")[fieldAPIKey]); !strings.HasPrefix(k, "pro_") {
 		t.Error("the key has not rotated by its new role")
 	}
-	if history := toJSON(m.read("history/acme")); strings.Count(history, "role from r to pro") != 1 {
-		t.Errorf("the history is %s", history)
-	}
+	wantEqual(t, "the history", strings.Count(toJSON(m.read("history/acme")), "role from r to pro"), 1)
 }
 
 func TestMovesThatAreRefused(t *testing.T) {
@@ -184,8 +178,6 @@ func TestAPatchMergesMapsAndAWriteReplacesThem(t *testing.T) {
 		}
 		m.refused(badStatus, logical.PatchOperation, path, object{field: many}, "at most")
 		m.wantWarning(m.request(logical.UpdateOperation, path, object{field: "b=3"}), "which removed a.")
-		if got := toJSON(m.read(path)[field]); got != `{"b":"3"}` {
-			t.Errorf("%s after a write: %s", path, got)
-		}
+		wantEqual(t, fmt.Sprintf("%s after a write", path), toJSON(m.read(path)[field]), `{"b":"3"}`)
 	}
 }

@@ -103,9 +103,7 @@ func TestMetricsAreAnsweredWhereRolloversCannotBeListed(t *testing.T) {
 	if strings.Contains(text, "apikeys_rollovers{") || !strings.Contains(text, "apikeys_build_info{") {
 		t.Errorf("answered\n%s", text)
 	}
-	if !strings.Contains(m.logs.String(), "without the rollovers") {
-		t.Error("the log does not say what is missing")
-	}
+	wantMention(t, "the log", m.logs.String(), "without the rollovers")
 }
 
 func TestMetricsTellHowManyEventsWait(t *testing.T) {

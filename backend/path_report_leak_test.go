@@ -113,9 +113,7 @@ func TestAReportDoesWhatTheRoleSays(t *testing.T) {
 func TestBadReports(t *testing.T) {
 	t.Parallel()
 	m, leaked := mountWithAcme(t, nil)
-	if a := m.report("198.51.100.7", object{"tokens": leaked}); a.status != http.StatusNotFound {
-		t.Errorf("a report is taken without report_leak: %v", a)
-	}
+	wantAnswer(t, "a report without report_leak", m.report("198.51.100.7", object{"tokens": leaked}), http.StatusNotFound)
 	m.write("config", object{"report_leak": true, "leak_rate": 5})
 	many := make([]any, 101)
 	for i := range many {
@@ -134,9 +132,7 @@ func TestBadReports(t *testing.T) {
 		"a long url":       {object{"tokens": leaked, "url": "https://example.com/" + strings.Repeat("a", 512)}, http.StatusBadRequest},
 		"two lines":        {object{"tokens": leaked, "source": "a\nb"}, http.StatusBadRequest},
 	} {
-		if a := m.report("198.51.100.8", tt.data); a.status != tt.status {
-			t.Errorf("%s: %v, want status %d", name, a, tt.status)
-		}
+		wantAnswer(t, name, m.report("198.51.100.8", tt.data), tt.status)
 	}
 	if ids := m.list("incidents/", nil); len(ids) > 0 || m.code(leaked) != "VALID" {
 		t.Errorf("bad reports have opened %v", ids)
@@ -168,9 +164,7 @@ func TestAKnownKeyInAReportNeedNotWaitForTheOthers(t *testing.T) {
 	for i := range 12 {
 		tokens = append(tokens, other.key(fmt.Sprint("key-", i), nil))
 	}
-	if a := m.report("198.51.100.7", object{"tokens": tokens[:6]}); a.status != http.StatusOK {
-		t.Errorf("as many unknown tokens as an address may send are answered %v", a)
-	}
+	wantAnswer(t, "as many unknown tokens as an address may send", m.report("198.51.100.7", object{"tokens": tokens[:6]}), http.StatusOK)
 	next := m.rotate("acme", nil)
 	if a := m.report("198.51.100.8", object{"tokens": append([]any{next}, tokens[6:]...)}); a.status != http.StatusTooManyRequests {
 		t.Errorf("more unknown tokens than an address may send are answered %v", a)

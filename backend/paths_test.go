@@ -200,12 +200,8 @@ func TestAStandbyForwardsAllButPlainReads(t *testing.T) {
 				}
 			}
 		}
-		if err := standby.PeriodicFunc(t.Context(), &logical.Request{Storage: m.storage}); err != nil {
-			t.Errorf("periodic on a standby: %v", err)
-		}
-		if diff := before.diff(m.snapshot()); diff != "" {
-			t.Errorf("a standby changed %s", diff)
-		}
+		stopOn(t, standby.PeriodicFunc(t.Context(), &logical.Request{Storage: m.storage}))
+		wantEqual(t, "changes by a standby", before.diff(m.snapshot()), "")
 	}
 }
 
@@ -215,40 +211,12 @@ func TestAStandbyOfAMountThatWasNeverUsedStarts(t *testing.T) {
 	standby := newIdleMount(t, memory, memory, clock.NewManual(epoch))
 	standby.view.ReplicationStateVal = consts.ReplicationPerformanceStandby
 	stopOn(t, standby.Initialize(t.Context(), &logical.InitializationRequest{Storage: memory}))
-	if memory.Len() != 0 {
-		t.Error("a standby wrote to storage")
-	}
+	wantEqual(t, "entries that a standby wrote", memory.Len(), 0)
 	// The same process becomes the active node.
 	standby.view.ReplicationStateVal = 0
 	stopOn(t, standby.PeriodicFunc(t.Context(), &logical.Request{Storage: memory}))
 	standby.role(nil)
 	standby.wantCodes("VALID", standby.key("acme", nil))
-}
-
-func TestOperationsHaveNamesOfTheirOwnInOpenAPI(t *testing.T) {
-	t.Parallel()
-	m := newMount(t)
-	resp, err := m.HandleRequest(t.Context(), m.newRequest(logical.HelpOperation, "", nil))
-	stopOn(t, err)
-	doc, ok := resp.Data["openapi"].(*framework.OASDocument)
-	if !ok {
-		t.Fatalf("no OpenAPI document but %T", resp.Data["openapi"])
-	}
-	seen := map[string]string{}
-	for path, item := range doc.Paths {
-		for _, op := range []*framework.OASOperation{item.Get, item.Post, item.Delete, item.Patch} {
-			switch {
-			case op == nil:
-			case op.OperationID == "" || seen[op.OperationID] != "":
-				t.Errorf("%s: the operation id %q is that of %s", path, op.OperationID, seen[op.OperationID])
-			default:
-				seen[op.OperationID] = path
-			}
-		}
-	}
-	if len(seen) < len(published) {
-		t.Errorf("OpenAPI has only %d operations", len(seen))
-	}
 }
 
 // locked is the storage of a plugin that was started after Vault was unsealed.

@@ -69,9 +69,7 @@ func TestARequestIDGivesItsKeyOnlyToItsCaller(t *testing.T) {
 		t.Errorf("another caller gets %s", a)
 	}
 	m.entity, m.accessor = "entity-1", "after-another-login"
-	if m.rotate("acme", ask) != made {
-		t.Error("the first caller gets another key")
-	}
+	wantEqual(t, "the key of the first caller", m.rotate("acme", ask), made)
 }
 
 // Neither the answer to a guess nor what it leaves of the limit may show whether it was right.
@@ -156,9 +154,7 @@ func TestAKeyInAReasonOrAReportIsMasked(t *testing.T) {
 	key := m.key("acme", nil) // at the end, storage is searched for it
 	m.report("198.51.100.7", object{"tokens": key, "source": key, "url": "https://example.com/?api_key=" + key})
 	m.rotate("acme", object{fieldReason: "found " + key + " in a log"})
-	if history := toJSON(m.read("history/acme")); !strings.Contains(history, m.keyID("acme")+"_**** in a log") {
-		t.Errorf("the history is %s", history)
-	}
+	wantMention(t, "the history", toJSON(m.read("history/acme")), m.keyID("acme")+"_**** in a log")
 	m.refused(http.StatusNotFound, logical.UpdateOperation, "rotate/"+key, nil, "_****")
 }
 

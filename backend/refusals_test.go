@@ -58,26 +58,16 @@ func TestARefusedClientIsNamedUntilItIsHelped(t *testing.T) {
 			m.key("globex", nil)
 			tc.refuse(m)
 			ask := join2(object{"api_key": v1, "source": "eu"}, tc.ask)
-			if got := m.refusedClients(); got != "" {
-				t.Errorf("nobody has asked, and refused is %s", got)
-			}
+			wantEqual(t, "before anybody has asked", m.refusedClients(), "")
 			if m.write("verify", ask)["valid"] != false {
 				t.Fatal("it is accepted")
 			}
-			if got := m.refusedClients(); got != "acme "+tc.want {
-				t.Errorf("refused is %q, want %q", got, "acme "+tc.want)
-			}
+			wantEqual(t, "refused clients", m.refusedClients(), "acme "+tc.want)
 			code := strings.Fields(tc.want)[0]
-			if r := m.refusalOfAcme(code); r["standing"] != true || r["source"] != "eu" {
-				t.Errorf("identify answers %v", r)
-			}
+			wantValues(t, "identify", m.refusalOfAcme(code), object{"standing": true, "source": "eu"})
 			tc.mend(m)
-			if got := m.refusedClients(); got != "" {
-				t.Errorf("it is mended, and refused is %s", got)
-			}
-			if r := m.refusalOfAcme(code); r["standing"] != false {
-				t.Errorf("it is mended, and identify answers %v", r)
-			}
+			wantEqual(t, "once it is mended", m.refusedClients(), "")
+			wantEqual(t, "standing, once it is mended", m.refusalOfAcme(code)["standing"], false)
 		})
 	}
 }
@@ -95,9 +85,7 @@ func TestAKeyThatIsDisabledLaterRefusesNobodyYet(t *testing.T) {
 			m.write("keys/acme", object{"bound_cidrs": ""})
 		}
 		m.write("keys/acme", object{"enabled": false})
-		if got := m.refusedClients(); got != want {
-			t.Errorf("mended %t: refused is %q, want %q", mended, got, want)
-		}
+		wantEqual(t, fmt.Sprintf("mended %t: refused", mended), m.refusedClients(), want)
 	}
 }
 
@@ -128,13 +116,9 @@ func TestAClientThatTookTheNewKeyIsHelped(t *testing.T) {
 		m.clock.Advance(10 * time.Minute)
 		m.use(v2, "eu")
 	}
-	if got := m.refusedClients(); got != "acme REVOKED by [version]" {
-		t.Errorf("refused is %q, want the client that comes every ten minutes", got)
-	}
+	wantEqual(t, "the client that comes every ten minutes", m.refusedClients(), "acme REVOKED by [version]")
 	m.clock.Advance(24 * time.Hour)
-	if got := m.refusedClients(); got != "" {
-		t.Errorf("refused is %q, want nobody", got)
-	}
+	wantEqual(t, "a day later", m.refusedClients(), "")
 }
 
 // TestWhatVerifiersRefuseIsNamedToo checks that refusals which verifiers report are listed
@@ -148,15 +132,11 @@ func TestWhatVerifiersRefuseIsNamedToo(t *testing.T) {
 	m.write("usage", report(
 		object{"key_id": m.keyID("acme"), "version": 1, "source": "eu", "refused": 7, "code": "INSUFFICIENT_SCOPE"},
 		object{"key_id": m.keyID("globex"), "version": 1, "source": "eu", "refused": 7, "code": "DISABLED"}))
-	if got := m.refusedClients(); got != "acme INSUFFICIENT_SCOPE by []" {
-		t.Errorf("refused is %q, want acme alone: globex is enabled", got)
-	}
+	wantEqual(t, "refused, while globex is enabled", m.refusedClients(), "acme INSUFFICIENT_SCOPE by []")
 	if got := m.read("refusals"); !strings.Contains(toJSON(got["keys"]), `"count":7`) || got["more"] != float64(0) || !moment(t, got["known_since"]).Before(m.clock.Now().Add(time.Second)) {
 		t.Errorf("the answer is %v", got)
 	}
 	m.clock.Advance(24 * time.Hour)
-	if got := m.refusedClients(); got != "" {
-		t.Errorf("a day later refused is %s", got)
-	}
+	wantEqual(t, "a day later", m.refusedClients(), "")
 	m.refused(badStatus, logical.ReadOperation, "refusals", object{"limit": 0}, "limit must be from 1 to 1000")
 }

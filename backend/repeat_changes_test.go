@@ -126,9 +126,7 @@ func TestARepeatedCreationOfAKeyThatExistsIsAChange(t *testing.T) {
 		m.requestID = "late"
 		req := m.newRequest(logical.CreateOperation, "keys/acme", object{fieldRole: "r", fieldEnabled: false})
 		resp, err := m.HandleRequest(t.Context(), req)
-		if a := m.answer(req, resp, err); a.status != http.StatusNoContent {
-			t.Errorf("it is answered %s", a)
-		}
+		wantAnswer(t, "the answer", m.answer(req, resp, err), http.StatusNoContent)
 	}
 }
 

@@ -114,29 +114,21 @@ func (sc repeated) check(t *testing.T, when string, w *cutWorld, keys int) {
 	if a.status != 200 || a.data[fieldAPIKey] == nil {
 		t.Fatalf("%s: the repetition is answered %s", when, a)
 	}
-	if code := w.code(text(t, a.data[fieldAPIKey])); code != "VALID" {
-		t.Errorf("%s: the answered key is %s", when, code)
-	}
+	wantEqual(t, fmt.Sprintf("%s: the answered key", when), w.code(text(t, a.data[fieldAPIKey])), "VALID")
 	if a.secret != nil && (a.secret.TTL < time.Hour-10*time.Second || a.secret.TTL > time.Hour) {
 		t.Errorf("%s: the lease lives for %s", when, a.secret.TTL)
 	}
-	if !same(a.data[fieldRetired], sc.retired) {
-		t.Errorf("%s: the answer names %v as ended, want %v", when, a.data[fieldRetired], sc.retired)
-	}
+	wantEqual(t, when+": ended versions", a.data[fieldRetired], sc.retired)
 	k := w.stored(text(t, a.data[fieldKeyID]))
 	var states []string
 	for i := range k.Versions {
 		states = append(states, k.Versions[i].State.String())
 	}
-	if got := fmt.Sprint(states); got != "["+sc.versions+"]" {
-		t.Errorf("%s: the versions are %s, want %s", when, got, sc.versions)
-	}
+	wantEqual(t, when+": versions", fmt.Sprint(states), "["+sc.versions+"]")
 	if len(k.Versions) == 1 && sc.path(w) != "claim" {
 		keys++
 	}
-	if got := len(w.memory.Paths("key/")); got != keys {
-		t.Errorf("%s: there are %d keys, want %d", when, got, keys)
-	}
+	wantEqual(t, when+": keys", len(w.memory.Paths("key/")), keys)
 	if slices.ContainsFunc(k.History, func(e keyring.Event) bool { return e.Type == keyring.EventClaimReused }) {
 		t.Errorf("%s: the repetition counts as a second use of the code", when)
 	}
@@ -167,9 +159,7 @@ func TestARepeatedRotationOfARoleIsAnsweredItsJob(t *testing.T) {
 			again := w.write("roles/r/rotate", nil)
 			if first != nil {
 				begun++
-				if again["job_id"] != first {
-					t.Errorf("%s: the repetition is answered job %v, and the first attempt has begun %v", when, again["job_id"], first)
-				}
+				wantEqual(t, when+": the job of the repetition", again["job_id"], first)
 			}
 			if w.requestID = "another"; again[fieldState] == jobs.JobRunning {
 				w.refused(badStatus, logical.UpdateOperation, "roles/r/rotate", nil, "under way")
@@ -193,9 +183,7 @@ func TestAnotherRequestIsNoRepetition(t *testing.T) {
 	for i := range 12 {
 		m.requestID = fmt.Sprintf("request-%d", i)
 		first, again := m.rotate("acme", nil), m.rotate("acme", nil)
-		if first != again {
-			t.Errorf("rotation %d made two versions", i+1)
-		}
+		wantEqual(t, fmt.Sprint("the repetition of rotation ", i+1), first, again)
 	}
 	k := m.stored(m.keyID("acme"))
 	if len(k.Versions) != 13 || len(k.Attempts) != keyring.AttemptLimit || len(k.Requests) != 0 {

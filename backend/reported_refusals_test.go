@@ -142,9 +142,7 @@ func TestTheUseOfAVersionThatReachedItsAgeRaisesAnAlarm(t *testing.T) {
 	leased, leasedID, _ := m.lease()
 	m.pass(2 * time.Hour)
 	for _, presented := range []string{v1, leased} {
-		if got := m.use(presented, "eu"); got != "EXPIRED" {
-			t.Errorf("it is %s", got)
-		}
+		wantEqual(t, "the code", m.use(presented, "eu"), "EXPIRED")
 	}
 	m.tell()
 	if found, staleUses := alarms(m.stored(m.keyID("acme")).History); len(found) != 1 || staleUses != 1 || !strings.Contains(found[0], "version 1, retired 1h30m0s ago") {
@@ -166,9 +164,7 @@ func TestNothingIsCountedOfADeletedKey(t *testing.T) {
 	m.remove("keys/acme")
 	m.flush()
 	m = m.reopen()
-	if got := m.use(v1, "eu"); got != "COMPROMISED" {
-		t.Errorf("it is %s", got)
-	}
+	wantEqual(t, "the code", m.use(v1, "eu"), "COMPROMISED")
 	report := m.reports()
 	got := m.write("usage", report(
 		object{fieldKeyID: id, fieldVersion: 1, fieldSource: "us", "count": 2, "refused": 4},
@@ -217,9 +213,7 @@ func TestTheUseOfADamagedKeyIsCounted(t *testing.T) {
 	}
 	m.write("usage", report(object{fieldKeyID: globex, fieldVersion: 1, fieldSource: "eu", "count": 3}))
 	m.tell() // the event that could not be recorded for the damaged key is not tried again
-	if v := versions(t, m.read("keys/acme"))[0]; number(t, v["use_count"]) != 7 {
-		t.Errorf("of the other key %v uses are counted", v["use_count"])
-	}
+	wantEqual(t, "uses of the other key", versions(t, m.read("keys/acme"))[0]["use_count"], 7)
 	m.pass(3 * time.Minute)
 	m.put("key/"+globex, []byte(sound))
 	m = m.reopen()
@@ -328,17 +322,11 @@ func TestReportsOfUnknownIDsAreLimited(t *testing.T) {
 	}
 	counting.Reset()
 	last := report(slices.Concat([]any{object{fieldKeyID: id, fieldVersion: 1, fieldSource: "eu", "count": 5}}, unknown()[:999])...)
-	if a := m.request(logical.UpdateOperation, "usage", last); a.status != http.StatusTooManyRequests || !strings.Contains(a.errText, "try again") {
-		t.Errorf("too many unknown ids are answered %s", a)
-	}
+	wantAnswer(t, "too many unknown ids", m.request(logical.UpdateOperation, "usage", last), http.StatusTooManyRequests, "try again")
 	if reads := counting.Total().Get; reads > 2 {
 		t.Errorf("they cost %d reads", reads)
 	}
 	m.clock.Advance(2 * time.Second)
-	if got := m.write("usage", last); got["counted"] != float64(1) || got["duplicate"] != false {
-		t.Errorf("sent again the report answers %v", got)
-	}
-	if v := versions(t, m.read("keys/acme"))[0]; number(t, v["use_count"]) != 5 {
-		t.Errorf("%v uses are counted", v["use_count"])
-	}
+	wantValues(t, "sent again the report", m.write("usage", last), object{"counted": 1, "duplicate": false})
+	wantEqual(t, "uses", versions(t, m.read("keys/acme"))[0]["use_count"], 5)
 }

@@ -69,9 +69,7 @@ func TestDueWorkIsDoneOldestFirst(t *testing.T) {
 	})
 	m.tick()
 	faulty.After(nil)
-	if !slices.Equal(order, ids) {
-		t.Errorf("keys were worked on in the order %v, want %v", order, ids)
-	}
+	wantEqual(t, "keys were worked on in the order", order, ids)
 }
 
 // TestAStorageFailureLosesNothing lets each storage operation of a tick fail, as an error
@@ -102,9 +100,7 @@ func TestAStorageFailureLosesNothing(t *testing.T) {
 		m.wantCodes("VALID VALID VALID", tokens...)
 		m.pass(2 * time.Minute)
 		for i := range tokens {
-			if got := m.current(fmt.Sprintf("k%d", i)); got != 2 {
-				t.Errorf("fault %+v: key %d has version %d", fault, i, got)
-			}
+			wantEqual(t, fmt.Sprintf("fault %+v: key %d has version", fault, i), m.current(fmt.Sprintf("k%d", i)), 2)
 		}
 		m.pass(13 * time.Minute)
 		m.wantCodes("RETIRED RETIRED RETIRED", tokens...)
@@ -130,21 +126,15 @@ func TestAKeyWhoseCreationFailedIsNotThere(t *testing.T) {
 		if faulty.Failed() == 0 {
 			break // it was made
 		}
-		if a.status != http.StatusInternalServerError || !strings.Contains(a.errText, "injected") {
-			t.Errorf("create with write %d failed is answered %s", n, a)
-		}
+		wantAnswer(t, fmt.Sprintf("create with write %d failed", n), a, http.StatusInternalServerError, "injected")
 		faulty.Heal()
 		m.refused(http.StatusNotFound, logical.ReadOperation, "keys/acme", nil)
-		if names := m.list("keys/", object{"role": "r"}); len(names) != 0 {
-			t.Errorf("LIST keys of the role is %v after write %d of a create failed", names, n)
-		}
+		wantEqual(t, fmt.Sprint("keys of the role after the failed write ", n), len(m.list("keys/", object{"role": "r"})), 0)
 		// Its name may stay in LIST keys, which reads no keys, until the key is made again
 		// or deleted.
 		if n%2 == 0 {
 			m.remove("keys/acme")
-			if names := m.list("keys/", nil); len(names) != 0 {
-				t.Errorf("LIST keys is %v after what write %d of a create left was deleted", names, n)
-			}
+			wantEqual(t, fmt.Sprint("keys after a deletion and the failed write ", n), len(m.list("keys/", nil)), 0)
 		}
 	}
 	faulty.Heal()
@@ -171,9 +161,7 @@ func TestADamagedKeyDoesNotStopTheOthers(t *testing.T) {
 		m = m.reopen()
 		m.secret("s3cr3tMARKER-state")
 		m.secret("s3cr3tMARKER-time")
-		if a := m.request(logical.ReadOperation, "keys/k3", nil); a.status != http.StatusInternalServerError {
-			t.Errorf("a key damaged by %q reads as %s", damage, a)
-		}
+		wantAnswer(t, "a key damaged by "+damage, m.request(logical.ReadOperation, "keys/k3", nil), http.StatusInternalServerError)
 		m.pass(62 * time.Minute)
 		for i := range 10 {
 			if i != 3 && m.current(fmt.Sprintf("k%d", i)) != 2 {
@@ -182,9 +170,7 @@ func TestADamagedKeyDoesNotStopTheOthers(t *testing.T) {
 		}
 		m.write("roles/r/rotate", nil)
 		m.tick()
-		if job := m.read("roles/r/rotate"); job["state"] != "finished" || number(t, job["rotated"]) != 9 || number(t, job["failed"]) != 1 {
-			t.Errorf("damage by %q: the job is %v", damage, job)
-		}
+		wantValues(t, "the job, with the damage "+damage, m.read("roles/r/rotate"), object{"state": "finished", "rotated": 9, "failed": 1})
 		// The repeated attempts to read the damaged key must not delay the others.
 		m.pass(3 * time.Hour)
 		if got := m.current("k9"); got < 4 {
@@ -204,7 +190,7 @@ func TestAPanicInOneKeyDoesNotStopTheOthers(t *testing.T) {
 	m, faulty := faultyMount(t)
 	m.role(object{"rotation_period": "1h", "overlap_period": "10m"})
 	m.numberedKeys(10)
-	bad := "key/" + text(t, m.read("keys/k3")["key_id"])
+	bad := "key/" + m.keyID("k3")
 	m.secret("s3cr3tMARKER-in-a-panic")
 	faulty.Before(func(op storetest.Op) {
 		if op.Path == bad && op.Kind == storetest.Put {
@@ -243,9 +229,7 @@ func TestALeapOfTheClockSuspendsAutomation(t *testing.T) {
 		m.clock.Advance(time.Minute)
 		m.tick()
 		m.clock.Jump(jump)
-		if got := m.sweep(); got["suspended"] != true {
-			t.Errorf("after a leap of %s sweep answers %v", jump, got)
-		}
+		wantEqual(t, fmt.Sprintf("after a leap of %s sweep", jump), m.sweep()["suspended"], true)
 		for i, want := range []string{"suspended", ""} {
 			m.clock.Advance(time.Minute)
 			_, err := m.engineNow().ticker.Tick(t.Context())
@@ -256,13 +240,9 @@ func TestALeapOfTheClockSuspendsAutomation(t *testing.T) {
 				t.Errorf("the key was rotated while automation was suspended")
 			}
 		}
-		if got := m.sweep(); got["suspended"] != false {
-			t.Errorf("after two minutes sweep answers %v", got)
-		}
+		wantEqual(t, "after two minutes sweep", m.sweep()["suspended"], false)
 		m.code(m.rotate("acme", nil)) // requests are not suspended
-		if n := strings.Count(m.logs.String(), "leapt"); n != 1 {
-			t.Errorf("the leap is in the log %d times", n)
-		}
+		wantEqual(t, "leaps in the log", strings.Count(m.logs.String(), "leapt"), 1)
 	}
 	m, _ := mountWithAcme(t, object{"rotation_period": "90m", "overlap_period": "30m"})
 	for range 100 { // a clock that is adjusted in small steps
@@ -270,9 +250,7 @@ func TestALeapOfTheClockSuspendsAutomation(t *testing.T) {
 		m.clock.Jump(30 * time.Second)
 		m.tick()
 	}
-	if m.current("acme") != 2 {
-		t.Error("a clock that drifts slowly suspends automation")
-	}
+	wantEqual(t, "the version, with a clock that drifts slowly", m.current("acme"), 2)
 }
 
 // TestTimeNeverRunsBelowWhatWasRecorded checks that after the clock was set back, a new
@@ -284,9 +262,7 @@ func TestTimeNeverRunsBelowWhatWasRecorded(t *testing.T) {
 	v1 := m.key("acme", nil)
 	m.clock.Jump(-5 * time.Hour)
 	a := m.write("rotate/acme", nil)
-	if a["overlap_ends"] != "2026-01-05T11:00:00Z" {
-		t.Errorf("the overlap ends at %v, want an hour after the latest that was recorded", a["overlap_ends"])
-	}
+	wantEqual(t, "an hour after the latest that was recorded", a["overlap_ends"], "2026-01-05T11:00:00Z")
 	m.wantCodes("VALID VALID", v1, text(t, a["api_key"]))
 }
 
@@ -392,9 +368,7 @@ func TestMountsShareNothing(t *testing.T) {
 	a.write("keys/brought", object{"role": "r", "import_key": "legacy-token-0123456789"})
 	b.wantCodes("MALFORMED", "legacy-token-0123456789")
 	a.write("config", object{"leak_rate": 7})
-	if got := number(t, b.read("config")["leak_rate"]); got != 60 {
-		t.Errorf("leak_rate of the other mount is %d", got)
-	}
+	wantEqual(t, "leak_rate of the other mount", b.read("config")["leak_rate"], 60)
 	a.Cleanup(t.Context())
 	b.sweep()
 	b.rotate("acme", nil)
@@ -419,17 +393,13 @@ func TestInvalidation(t *testing.T) {
 	active.write("revoke/acme", object{"version": 1, "rotate": true})
 	other.wantCodes("REVOKED", v1)
 	active.role(object{"scopes": []any{"b"}})
-	if got := toJSON(other.read("roles/r")["scopes"]); got != `["b"]` {
-		t.Errorf("the other node reads the scopes %s", got)
-	}
+	wantEqual(t, "the other node reads the scopes", toJSON(other.read("roles/r")["scopes"]), `["b"]`)
 	other.wantCodes("MALFORMED", "legacy-token-0123456789")
 	active.write("keys/brought", object{"role": "r", "import_key": "legacy-token-0123456789"})
 	other.wantCodes("VALID", "legacy-token-0123456789")
 	other.read("config")
 	active.write("config", object{"leak_rate": 7})
-	if got := number(t, other.read("config")["leak_rate"]); got != 7 {
-		t.Errorf("the other node reads leak_rate %d", got)
-	}
+	wantEqual(t, "the other node reads leak_rate", other.read("config")["leak_rate"], 7)
 	active.remove("keys/acme")
 	other.wantCodes("NOT_FOUND", v1)
 	other.refused(http.StatusNotFound, logical.ReadOperation, "keys/acme", nil)

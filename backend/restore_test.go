@@ -228,14 +228,10 @@ func TestARestoreVoidsLinksAndDeliversKeys(t *testing.T) {
 	m.wantCodes("VALID VALID VALID VALID", append(tokens, text(t, m.read("static-creds/reader")[fieldAPIKey]))...)
 	m.wantCodes("NOT_FOUND", lost)
 	for name, want := range map[string]int{"opened": http.StatusBadRequest, "waiting": http.StatusOK} {
-		if a := m.claimed(links[name]); a.status != want {
-			t.Errorf("the link of %s: %s", name, a)
-		}
+		wantAnswer(t, "the link of "+name, m.claimed(links[name]), want)
 	}
 	for _, want := range []string{`"missing":[1,2],"name":"revoked-since"`, `"link_lost":true,"name":"new"`, `"unstored":true`} {
-		if !strings.Contains(results, want) {
-			t.Errorf("%s is not in %s", want, results)
-		}
+		wantMention(t, "the results", results, want)
 	}
 	forged := maps.Clone(aMap(t, export[0]))
 	forged[fieldKeyID] = aMap(t, export[1])[fieldKeyID]
@@ -286,9 +282,7 @@ func TestWhatHappensBetweenARestoreAndItsRepair(t *testing.T) {
 		m.write("revoke/acme", object{fieldVersion: 1, fieldCompromised: true})
 		m, repair := restore(saved)
 		m.exchange(first)
-		if results := repair(); !strings.Contains(results, `"missing":[2]`) {
-			t.Errorf("the client is not listed: %s", results)
-		}
+		wantMention(t, "the results", repair(), `"missing":[2]`)
 		m.wantCodes("COMPROMISED COMPROMISED", first, second)
 	})
 	t.Run("a key that had been ended rotates", func(t *testing.T) {

@@ -67,9 +67,7 @@ func TestAPausedRotationGoesOnWhenItIsResumed(t *testing.T) {
 		m.write("roles/r/rotate", object{fieldAction: "resume"})
 		m.tick()
 		job := m.read("roles/r/rotate")
-		if job[fieldState] != "finished" || job["stopped"] != nil || number(t, job["rotated"]) != 40-skipped || number(t, job["skipped"]) != skipped {
-			t.Errorf("the job is %v", job)
-		}
+		wantValues(t, "the job", job, object{fieldState: "finished", "stopped": nil, "rotated": 40 - skipped, "skipped": skipped})
 		if m.current(left[0]) != 3-skipped || m.current(left[1]) != 2 {
 			t.Errorf("with %v, the keys have the versions %d and %d", start, m.current(left[0]), m.current(left[1]))
 		}

@@ -21,9 +21,7 @@ func TestAPeriodWithAScheduleRotatesOnWeekdayMornings(t *testing.T) {
 	}
 	m.key("acme", nil)
 	m = m.reopen()
-	if r := m.read("roles/r"); r[fieldRotationSchedule] != mornings || number(t, r["rotation_window"]) != 7200 {
-		t.Errorf("the role is %v", r)
-	}
+	wantValues(t, "the role", m.read("roles/r"), object{fieldRotationSchedule: mornings, "rotation_window": 7200})
 	// The third one skips a weekend, and summer time has begun.
 	for i, want := range []string{"2026-02-04T14:00:00Z", "2026-03-06T14:00:00Z", "2026-04-06T13:00:00Z"} {
 		creds := m.read("static-creds/acme")

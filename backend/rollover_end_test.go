@@ -95,9 +95,7 @@ func TestAVisitWithAnOldKeyIsNoRefusedClient(t *testing.T) {
 	for _, path := range []string{rotateSelfPattern, lookupSelfPattern} {
 		m.refused(http.StatusBadRequest, logical.UpdateOperation, path, object{fieldAPIKey: v1})
 	}
-	if got := m.refusedClients() + m.needs(); got != "safe none" {
-		t.Errorf("it is %s", got)
-	}
+	wantEqual(t, "the refusals and the rollover", m.refusedClients()+m.needs(), "safe none")
 	m.wantTold("rollover.", "rollover.completed")
 	m.wantTold("version.stale", "version.stale_use version.stale_use") // the alarm, once for each path
 }

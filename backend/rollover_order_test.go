@@ -37,9 +37,7 @@ func TestRolloversCanBeSortedByTheirNextEnd(t *testing.T) {
 		{object{"sort": "deadline"}, "soon two also-later later over pending"},
 		{object{"sort": "deadline", "limit": 2}, "soon two"},
 	} {
-		if got := strings.Join(m.list("rollovers", c.query), " "); got != c.want {
-			t.Errorf("%v lists %s, want %s", c.query, got, c.want)
-		}
+		wantEqual(t, fmt.Sprintf("%v lists", c.query), strings.Join(m.list("rollovers", c.query), " "), c.want)
 	}
 	m.refused(http.StatusBadRequest, logical.ListOperation, "rollovers", object{"sort": "age"}, "sort must be name, deadline or health")
 	m.refused(http.StatusBadRequest, logical.ListOperation, "rollovers", object{"sort": "health", "after": "soon"}, "after needs a list that is sorted by name")
@@ -78,18 +76,14 @@ func TestTheListOfRolloversSaysWhichNeedAttention(t *testing.T) {
 	}
 	m.tick()
 	a := m.ok(logical.ListOperation, "rollovers", object{"sort": "health"})
-	if got := fmt.Sprint(a["keys"]); got != "[failed soon late moved quiet in-time]" {
-		t.Errorf("the order is %s", got)
-	}
+	wantEqual(t, "the order", fmt.Sprint(a["keys"]), "[failed soon late moved quiet in-time]")
 	if got := toJSON(a["health"]); got != `{"at_risk":2,"failed":1,"on_track":3}` && got != `{"at_risk":1,"failed":1,"on_track":3,"stalled":1}` && got != `{"failed":1,"on_track":3,"stalled":2}` {
 		t.Errorf("the counts are %s", got)
 	}
 	info := aMap(t, a["key_info"])
 	for name := range old {
 		r, one := m.read("rollovers/"+name), aMap(t, info[name])
-		if one["from"] != r["from"] || one["deadline"] != r["deadline"] || one["traffic_moved"] != nil {
-			t.Errorf("of %s the list says %v, and it is %v", name, one, r)
-		}
+		wantValues(t, "the list, of "+name, one, object{"from": r["from"], "deadline": r["deadline"], "traffic_moved": nil})
 	}
 	info = aMap(t, m.ok(logical.ListOperation, "rollovers", object{"use": true, "limit": 2})["key_info"])
 	for _, name := range []string{"failed", "in-time"} {

@@ -31,9 +31,7 @@ func (m *mount) told(prefix string) string {
 
 func (m *mount) wantTold(prefix, want string) {
 	m.t.Helper()
-	if got := m.told(prefix); got != want {
-		m.t.Errorf("at %s was told %q, want %q", m.clock.Now().Format(time.DateTime), got, want)
-	}
+	wantEqual(m.t, fmt.Sprintf("at %s was told", m.clock.Now().Format(time.DateTime)), m.told(prefix), want)
 }
 
 func (m *mount) wantHealth(want string) {
@@ -316,9 +314,7 @@ func TestADamagedKeyHidesNoOtherRollover(t *testing.T) {
 	if got := m.list("rollovers", nil); len(got) != 1 || got[0] != "acme" {
 		t.Errorf("rollovers are %v", got)
 	}
-	if len(m.memory.Paths("rollover/")) != 2 {
-		t.Error("the rollover of the damaged key is forgotten")
-	}
+	wantEqual(t, "stored rollovers", len(m.memory.Paths("rollover/")), 2)
 	wantEqual(t, "damaged keys of the export", m.reopen().write(inventoryPattern, nil)["damaged"], []any{bad})
 }
 
@@ -341,7 +337,7 @@ func TestNoAccessorIsShown(t *testing.T) {
 		if strings.Contains(answers, "accessor") || !strings.Contains(answers, `"eu by entity:entity-9"`) || strings.Count(answers, "eu by token:") < 4 {
 			t.Errorf("shown is %s", answers)
 		}
-		sources := aMap(t, aMap(t, aMap(t, m.read("usage/acme")["versions"])["1"])["sources"])
+		sources := aMap(t, mapAt(t, m.read("usage/acme"), "versions", "1")["sources"])
 		names := fmt.Sprint(slices.Sorted(maps.Keys(sources)))
 		if len(sources) != 3 || first != "" && names != first {
 			t.Errorf("sources are %s, then %s", first, names)
@@ -372,9 +368,7 @@ func TestWhatWasCountedIsStoredWhenThePluginStops(t *testing.T) {
 	m := mountWithRole(t, nil)
 	m.use(m.key("acme", nil), "eu")
 	m = m.reopen()
-	if v := aMap(t, aMap(t, m.read("usage/acme")["versions"])["1"]); number(t, v["use_count"]) != 1 {
-		t.Errorf("usage says %v", v)
-	}
+	wantEqual(t, "usage says", mapAt(t, m.read("usage/acme"), "versions", "1")["use_count"], 1)
 	for _, mode := range []string{"fails", "hangs"} {
 		m, faulty := faultyMount(t)
 		m.role(nil)

@@ -70,24 +70,16 @@ func TestTheOverlapBeginsWithTheFirstUse(t *testing.T) {
 	if second == first || made[fieldState] != "pending" || number(t, made[fieldOverlapPeriod]) != 3600 || made[fieldOverlapEnds] != nil || number(t, made[fieldVersion]) != 2 {
 		t.Fatalf("rotate-self answers %v", made)
 	}
-	if shown := versions(t, m.read("keys/acme"))[0]; shown["promote_time"] != nil {
-		t.Errorf("version 2 is to be promoted at %v", shown["promote_time"])
-	}
+	wantEqual(t, "promote_time of version 2", versions(t, m.read("keys/acme"))[0]["promote_time"], nil)
 	before := m.snapshot()
-	if again := m.exchange(first); !same(again, made) {
-		t.Errorf("sent again, it answers %v, want %v", again, made)
-	}
-	if diff := before.diff(m.snapshot()); diff != "" {
-		t.Errorf("the repetition changed %s", diff)
-	}
+	wantEqual(t, "the repetition", m.exchange(first), made)
+	wantEqual(t, "changes by the repetition", before.diff(m.snapshot()), "")
 	m.clock.Advance(400 * 24 * time.Hour)
 	m.tick()
 	if m.wantStates("acme", "active pending"); len(m.list("rollovers/", nil)) > 0 {
 		t.Error("a rollover is under way")
 	}
-	if current := m.read("static-creds/acme"); current[fieldAPIKey] != first {
-		t.Error("static-creds has the new key before its first use")
-	}
+	wantEqual(t, "static-creds before the first use", m.read("static-creds/acme")[fieldAPIKey], first)
 
 	m.startUsing(second, time.Minute)
 	m.wantStates("acme", "retiring active")
@@ -95,13 +87,9 @@ func TestTheOverlapBeginsWithTheFirstUse(t *testing.T) {
 	if other[fieldAPIKey] != second || moment(t, other[fieldOverlapEnds]).Sub(m.clock.Now()) > time.Hour {
 		t.Errorf("an old key is exchanged for %v", other)
 	}
-	if a := m.held(rotateSelfPattern, second, "192.0.2.7", ""); a.status != http.StatusBadRequest || !strings.Contains(a.errText, text(t, other[fieldOverlapEnds])) {
-		t.Errorf("in the overlap, the new key is answered %s", a)
-	}
+	wantAnswer(t, "in the overlap, the new key", m.held(rotateSelfPattern, second, "192.0.2.7", ""), http.StatusBadRequest, text(t, other[fieldOverlapEnds]))
 	found := m.held(lookupSelfPattern, first, "192.0.2.7", "").data
-	if found["valid"] != true || found[fieldOverlapEnds] != other[fieldOverlapEnds] || found[fieldName] != nil || found[fieldRole] != nil || found[fieldMetadata] != nil {
-		t.Errorf("lookup-self answers %v", found)
-	}
+	wantValues(t, "lookup-self", found, object{"valid": true, fieldOverlapEnds: other[fieldOverlapEnds], fieldName: nil, fieldRole: nil, fieldMetadata: nil})
 	m.pass(time.Hour)
 	m.wantCodes("RETIRED VALID", first, second)
 	m.exchange(second)
@@ -184,15 +172,11 @@ func TestWhatItsHolderCannotReplace(t *testing.T) {
 				t.Errorf("%s: %s answers %s", what, path, a)
 			}
 		}
-		if diff := before.diff(m.snapshot()); diff != "" {
-			t.Errorf("%s: it changed %s", what, diff)
-		}
+		wantEqual(t, what+": changes", before.diff(m.snapshot()), "")
 	}
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, rotateSelfPattern, object{fieldAPIKey: good, fieldSourceIP: "everywhere"}, "source_ip must be")
 	both := m.key("both", object{fieldBoundCIDRs: []any{"192.0.2.0/24", "198.51.100.0/24"}})
-	if a := m.held(rotateSelfPattern, both, "192.0.2.7", "198.51.100.7"); a.status != http.StatusOK {
-		t.Errorf("bound to both addresses: %s", a)
-	}
+	wantAnswer(t, "bound to both addresses", m.held(rotateSelfPattern, both, "192.0.2.7", "198.51.100.7"), http.StatusOK)
 }
 
 // TestALeakTakesWhatWasGotForIt checks that whoever has a leaked API key is locked out, whatever it
@@ -266,9 +250,7 @@ func TestALeakTakesWhatItsFinderCanHave(t *testing.T) {
 	}{
 		"made by an operator, then exchanged": {func(m *mount, first string) (string, string) {
 			second := m.rotate("acme", nil)
-			if got := m.exchange(first)[fieldAPIKey]; got != second {
-				m.t.Errorf("the finder has another API key than the operator")
-			}
+			wantEqual(m.t, "what the finder gets", m.exchange(first)[fieldAPIKey], second)
 			return first, second
 		}, "COMPROMISED"},
 		"made by an operator": {func(m *mount, first string) (string, string) {
@@ -282,9 +264,7 @@ func TestALeakTakesWhatItsFinderCanHave(t *testing.T) {
 		"made current again by a rollback": {func(m *mount, first string) (string, string) {
 			second := m.rotate("acme", nil)
 			m.write("rollback/acme", nil)
-			if got := m.exchange(second)[fieldAPIKey]; got != first {
-				m.t.Errorf("after the rollback, the finder has another API key than the first one")
-			}
+			wantEqual(m.t, "what the finder gets after the rollback", m.exchange(second)[fieldAPIKey], first)
 			return second, first
 		}, "COMPROMISED"},
 		"imported, and so not exchanged": {func(m *mount, _ string) (string, string) {
@@ -366,9 +346,7 @@ func TestAnExchangeIsToldOnceForEachNetwork(t *testing.T) {
 		"1: for version 2, from an unknown address", "1: for version 2, from 2001:db8:1::/48 through 10.0.0.0/24", "1: for version 2, from 198.51.100.0/24",
 		"1: for version 2, from 192.0.2.0/24",
 	}
-	if !same(told, want) {
-		t.Errorf("the history tells %q, want %q", told, want)
-	}
+	wantEqual(t, "the history tells", told, want)
 }
 
 // TestAWrongKeyAThousandTimes checks that guesses learn nothing, raise an alarm, and do not keep out
@@ -385,9 +363,7 @@ func TestAWrongKeyAThousandTimes(t *testing.T) {
 	}
 	m.exchange(good)
 	m.tell()
-	if n := strings.Count(toJSON(m.read("history/acme")), "anomaly.detected"); n != 1 {
-		t.Errorf("there are %d alarms", n)
-	}
+	wantEqual(t, "alarms", strings.Count(toJSON(m.read("history/acme")), "anomaly.detected"), 1)
 }
 
 // TestEndedKeysRaiseTheirAlarmAtRotateSelf checks that a leaked API key that is tried here is noticed
@@ -405,9 +381,7 @@ func TestEndedKeysRaiseTheirAlarmAtRotateSelf(t *testing.T) {
 		t.Errorf("the history is %s", told)
 	}
 	for _, v := range versions(t, m.read("keys/acme")) {
-		if number(t, v["use_count"]) != 0 {
-			t.Errorf("an answer counts as a use: %v", v)
-		}
+		wantEqual(t, "uses", v["use_count"], 0)
 	}
 }
 

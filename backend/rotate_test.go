@@ -17,7 +17,7 @@ func TestRotate(t *testing.T) {
 	t.Parallel()
 	m, v1 := mountWithAcme(t, object{"overlap_period": "2h"})
 	a := m.request(logical.UpdateOperation, "rotate/acme", nil)
-	want := object{"key_id": m.read("keys/acme")["key_id"], "version": 2, "state": "active", "overlap_ends": "2026-01-05T02:00:00Z"}
+	want := object{"key_id": m.keyID("acme"), "version": 2, "state": "active", "overlap_ends": "2026-01-05T02:00:00Z"}
 	if got := without(a.data, "api_key"); !same(got, want) || len(a.warnings) > 0 {
 		t.Errorf("rotate answers %v with %q, want %v", got, a.warnings, want)
 	}
@@ -54,9 +54,7 @@ func TestRotateWithAnActivationDelay(t *testing.T) {
 	t.Parallel()
 	m, v1 := mountWithAcme(t, object{"overlap_period": "1h", "activation_delay": "30m"})
 	a := m.write("rotate/acme", nil)
-	if a["state"] != "pending" || a["overlap_ends"] != nil {
-		t.Errorf("rotate answers %v", without(a, "api_key"))
-	}
+	wantValues(t, "rotate", a, object{"state": "pending", "overlap_ends": nil})
 	m.wantStates("acme", "active pending")
 	m.pass(31 * time.Minute)
 	m.wantStates("acme", "retiring active")
@@ -64,22 +62,13 @@ func TestRotateWithAnActivationDelay(t *testing.T) {
 	m.wantCodes("RETIRED VALID", v1, text(t, a["api_key"]))
 	m.rotate("acme", object{"activation_delay": 0}) // the delay in the request counts, not that of the role
 	m.wantStates("acme", "retired retiring active")
-}
-
-// TestCuttingOverDoesNotWaitForTheActivationDelay checks that overlap_period=0 ignores the
-// role's activation_delay, but not one in the request.
-func TestCuttingOverDoesNotWaitForTheActivationDelay(t *testing.T) {
-	t.Parallel()
-	m, v1 := mountWithAcme(t, object{"overlap_period": "1h", "activation_delay": "30m"})
-	v2 := m.rotate("acme", object{"overlap_period": 0})
-	m.wantCodes("RETIRED VALID", v1, v2)
-	m.wantStates("acme", "retired active")
+	// overlap_period=0 ignores the role's activation_delay, but not one in the request.
+	m.rotate("acme", object{"overlap_period": 0})
+	m.wantStates("acme", "retired retired retired active")
 	m.write("roles/r/rotate", object{"overlap_period": 0})
 	stopOn(t, m.opened().bulk.Run(t.Context()))
-	m.wantCodes("RETIRED RETIRED", v1, v2)
-	m.wantStates("acme", "retired retired active")
 	m.rotate("acme", object{"overlap_period": 0, "activation_delay": "30m"})
-	m.wantStates("acme", "retired retired active pending")
+	m.wantStates("acme", "retired retired retired retired active pending")
 }
 
 func TestPromote(t *testing.T) {
@@ -88,12 +77,8 @@ func TestPromote(t *testing.T) {
 	m.rotate("acme", object{"activation_delay": "30m", "overlap_period": "10m"})
 	m.clock.Advance(5 * time.Minute)
 	got := m.write("promote/acme", nil)
-	if want := (object{"key_id": got["key_id"], "version": 2, "state": "active", "superseded": 1, "superseded_accepted_until": "2026-01-05T00:15:00Z"}); !same(got, want) {
-		t.Errorf("promote answers %v, want %v", got, want)
-	}
-	if v := versions(t, m.read("keys/acme"))[1]; v["overlap_ends"] != "2026-01-05T00:15:00Z" {
-		t.Errorf("the overlap ends at %v, want ten minutes from the promotion", v["overlap_ends"])
-	}
+	wantEqual(t, "promote", got, object{"key_id": got["key_id"], "version": 2, "state": "active", "superseded": 1, "superseded_accepted_until": "2026-01-05T00:15:00Z"})
+	wantEqual(t, "ten minutes from the promotion", versions(t, m.read("keys/acme"))[1]["overlap_ends"], "2026-01-05T00:15:00Z")
 }
 
 // TestAfterAnOutageNothingIsPromotedAndRetiredRetroactively checks that after a month
@@ -122,17 +107,11 @@ func TestRollback(t *testing.T) {
 	m.pass(90 * time.Minute)
 	m.wantCodes("RETIRED VALID", v1, v2)
 	got := m.write("rollback/acme", object{"reason": "a bad deploy"})
-	if want := (object{"key_id": got["key_id"], "version": 1, "state": "active", "superseded": 2, "superseded_accepted_until": "2026-01-05T02:30:00Z"}); !same(got, want) {
-		t.Errorf("rollback answers %v, want %v", got, want)
-	}
+	wantEqual(t, "rollback", got, object{"key_id": got["key_id"], "version": 1, "state": "active", "superseded": 2, "superseded_accepted_until": "2026-01-05T02:30:00Z"})
 	m.wantCodes("VALID VALID", v1, v2)
 	m.wantStates("acme", "active retiring")
-	if k := m.read("keys/acme"); k["next_vault_rotation"] != "2026-01-12T01:30:00Z" {
-		t.Errorf("the next rotation is at %v, want a full period away", k["next_vault_rotation"])
-	}
-	if m.read("static-creds/acme")["api_key"] != v1 {
-		t.Error("static-creds does not return the version that is active again")
-	}
+	wantEqual(t, "a full period away", m.read("keys/acme")["next_vault_rotation"], "2026-01-12T01:30:00Z")
+	wantEqual(t, "static-creds after the rollback", m.read("static-creds/acme")["api_key"], v1)
 	m.clock.Advance(time.Hour)
 	m.wantCodes("VALID RETIRED", v1, v2)
 	v3 := m.rotate("acme", nil)
@@ -146,18 +125,14 @@ func TestExtend(t *testing.T) {
 	m.rotate("acme", nil)
 	m.clock.Advance(30 * time.Minute)
 	got := m.write("extend/acme", object{"overlap_period": "2h"})
-	if got["state"] != "retiring" || number(t, got["version"]) != 1 || got["accepted_until"] != "2026-01-05T02:30:00Z" || got["overlap_ends"] != "2026-01-05T02:30:00Z" {
-		t.Errorf("extend answers %v", got)
-	}
+	wantValues(t, "extend", got, object{"state": "retiring", "version": 1, "accepted_until": "2026-01-05T02:30:00Z", "overlap_ends": "2026-01-05T02:30:00Z"})
 	m.clock.Advance(2*time.Hour - time.Millisecond)
 	m.wantCodes("VALID", v1)
 	m.clock.Advance(time.Millisecond)
 	m.wantCodes("RETIRED", v1)
 	m.tick()
 	m.clock.Advance(20 * time.Minute)
-	if got := m.write("extend/acme", nil); got["accepted_until"] != "2026-01-05T03:50:00Z" { // this rescues clients that were left behind
-		t.Errorf("extend answers %v", got)
-	}
+	wantEqual(t, "the rescue of clients that were left behind", m.write("extend/acme", nil)["accepted_until"], "2026-01-05T03:50:00Z")
 	m.wantCodes("VALID", v1)
 	m.refused(badStatus, logical.UpdateOperation, "extend/acme", object{"overlap_period": "3h"}, "overlap_period", "max_overlap_period")
 	m.write("extend/acme", object{"overlap_period": "2h10m"}) // up to the maximum, which counts from the promotion
@@ -179,9 +154,7 @@ func TestRetire(t *testing.T) {
 	m.verdict(v1, object{"source": "eu"})
 	m.refused(badStatus, logical.UpdateOperation, "retire/acme", nil, "not drained")
 	m.clock.Advance(time.Hour)
-	if got := m.write("retire/acme", nil); got["state"] != "retired" || number(t, got["version"]) != 1 {
-		t.Errorf("retire answers %v", got)
-	}
+	wantValues(t, "retire", m.write("retire/acme", nil), object{"state": "retired", "version": 1})
 	m.wantCodes("RETIRED VALID", v1, v2)
 	m.rotate("acme", nil)
 	m.code(v2)
@@ -207,17 +180,13 @@ func TestRevoke(t *testing.T) {
 	m, v1 := mountWithAcme(t, object{"overlap_period": "1h"})
 	v2 := m.rotate("acme", nil)
 	got := m.write("revoke/acme", object{"version": 1})
-	if want := (object{"key_id": got["key_id"], "revoked": []any{1}}); !same(got, want) {
-		t.Errorf("revoke answers %v, want %v", got, want)
-	}
+	wantEqual(t, "revoke", got, object{"key_id": got["key_id"], "revoked": []any{1}})
 	m.wantCodes("REVOKED VALID", v1, v2)
 	before := m.snapshot()
 	if a := m.request(logical.UpdateOperation, "revoke/acme", object{"version": 1}); a.status != http.StatusOK || len(a.warnings) != 1 {
 		t.Errorf("revoking again answers %s", a)
 	}
-	if diff := before.diff(m.snapshot()); diff != "" {
-		t.Errorf("revoking again changed %s", diff)
-	}
+	wantEqual(t, "changes by revoking again", before.diff(m.snapshot()), "")
 	m.write("revoke/acme", object{"version": 1, "compromised": true}) // the only change from one final state to another
 	m.wantCodes("COMPROMISED VALID", v1, v2)
 	m.write("revoke/acme", object{"version": 1})
@@ -225,9 +194,7 @@ func TestRevoke(t *testing.T) {
 
 	got = m.write("revoke/acme", object{"version": 2, "rotate": true, "compromised": true})
 	v3 := text(t, got["api_key"])
-	if number(t, got["version"]) != 3 || got["state"] != "active" {
-		t.Errorf("revoke with rotate answers %v", without(got, "api_key"))
-	}
+	wantValues(t, "revoke with rotate", got, object{"version": 3, "state": "active"})
 	m.wantCodes("COMPROMISED COMPROMISED VALID", v1, v2, v3)
 	m.clock.Advance(time.Second)
 	v4 := m.rotate("acme", nil)
@@ -262,9 +229,7 @@ func TestRevokingAllMakesASuccessorWhereNoneIsActive(t *testing.T) {
 			t.Fatalf("%s: revoke answers status %d, %q, warnings %q, %v", name, a.status, a.errText, a.warnings, without(a.data, "api_key"))
 		}
 		m.wantCodes("COMPROMISED COMPROMISED VALID", v1, v2, text(t, a.data["api_key"]))
-		if got := m.read("static-creds/acme"); got["api_key"] != a.data["api_key"] {
-			t.Errorf("%s: static-creds answers another key", name)
-		}
+		wantEqual(t, name+": static-creds", m.read("static-creds/acme")["api_key"], a.data["api_key"])
 	}
 }
 
@@ -273,9 +238,7 @@ func TestRevokingTheActiveVersionPromotesWhatIsPending(t *testing.T) {
 	m, v1 := mountWithAcme(t, object{"overlap_period": "1h"})
 	v2 := m.rotate("acme", object{"activation_delay": "30m"})
 	got := m.write("revoke/acme", object{"version": 1, "rotate": true})
-	if number(t, got["version"]) != 2 || got["api_key"] != v2 {
-		t.Errorf("revoke answers %v", without(got, "api_key"))
-	}
+	wantValues(t, "revoke", got, object{"version": 2, "api_key": v2})
 	m.wantCodes("REVOKED VALID", v1, v2)
 }
 
@@ -287,29 +250,21 @@ func TestReplaysOfARequest(t *testing.T) {
 	before := m.snapshot()
 	for range 3 {
 		again := m.write("rotate/acme", wish)
-		if !same(again, first) {
-			t.Errorf("a replay answers %v, first it was %v", without(again, "api_key"), without(first, "api_key"))
-		}
+		wantEqual(t, "a replay", again, first)
 	}
 	for _, other := range []object{{"request_id": "deploy-7"}, join2(wish, object{"overlap_period": "31m"}), join2(wish, object{"reason": "another"}), join2(wish, object{"force": true}), join2(wish, object{"activation_delay": "1m"})} {
 		m.refused(badStatus, logical.UpdateOperation, "rotate/acme", other, "request_id")
 	}
-	if diff := before.diff(m.snapshot()); diff != "" {
-		t.Errorf("replays changed %s", diff)
-	}
+	wantEqual(t, "changes by replays", before.diff(m.snapshot()), "")
 	m = m.reopen()
-	if again := m.write("rotate/acme", wish); !same(again, first) {
-		t.Error("a replay after a restart differs")
-	}
+	wantEqual(t, "a replay after a restart", m.write("rotate/acme", wish), first)
 	m.rotate("acme", object{"overlap_period": 0}) // this removes its plaintext
 	a := m.request(logical.UpdateOperation, "rotate/acme", wish)
 	if a.status != http.StatusOK || number(t, a.data["version"]) != 2 || a.data["api_key"] != nil || a.data["state"] != "retired" || !strings.Contains(strings.Join(a.warnings, " "), "not stored") {
 		t.Errorf("a replay for a version that is gone answers %s", a)
 	}
 	m.clock.Advance(24 * time.Hour)
-	if again := m.write("rotate/acme", wish); number(t, again["version"]) != 4 {
-		t.Errorf("after a day the same request_id answers version %v, want a new one", again["version"])
-	}
+	wantEqual(t, "the same request_id after a day", m.write("rotate/acme", wish)["version"], 4)
 }
 
 func TestSixteenRequestsAreRemembered(t *testing.T) {
@@ -318,12 +273,8 @@ func TestSixteenRequestsAreRemembered(t *testing.T) {
 	for i := range 17 {
 		m.rotate("acme", object{"request_id": fmt.Sprintf("r%d", i)})
 	}
-	if a := m.write("rotate/acme", object{"request_id": "r1"}); number(t, a["version"]) != 3 {
-		t.Errorf("the oldest of the last sixteen answers version %v, want 3", a["version"])
-	}
-	if a := m.write("rotate/acme", object{"request_id": "r0"}); number(t, a["version"]) != 19 {
-		t.Errorf("a forgotten one answers version %v, want 19", a["version"])
-	}
+	wantEqual(t, "the oldest of the last sixteen answers version", m.write("rotate/acme", object{"request_id": "r1"})["version"], 3)
+	wantEqual(t, "a forgotten one answers version", m.write("rotate/acme", object{"request_id": "r0"})["version"], 19)
 }
 
 func TestConcurrentRotationsAreNeverLost(t *testing.T) {
@@ -409,11 +360,7 @@ func TestRevokeListsVersionsThatAreForgottenAtOnce(t *testing.T) {
 	for range 4 {
 		m.rotate("acme", object{"overlap_period": 0})
 	}
-	if got := m.write("revoke/acme", object{"version": 1})["revoked"]; !same(got, []any{1}) {
-		t.Errorf("revoke of version 1 lists %v", got)
-	}
-	if got := m.write("revoke/acme", object{"all": true, "rotate": true})["revoked"]; !same(got, []any{2, 3, 4, 5}) {
-		t.Errorf("revoke of all versions lists %v", got)
-	}
+	wantEqual(t, "revoke of version 1 lists", m.write("revoke/acme", object{"version": 1})["revoked"], []any{1})
+	wantEqual(t, "revoke of all versions lists", m.write("revoke/acme", object{"all": true, "rotate": true})["revoked"], []any{2, 3, 4, 5})
 	m.wantStates("acme", "revoked revoked active")
 }

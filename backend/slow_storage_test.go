@@ -3,6 +3,7 @@
 package backend
 
 import (
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -124,9 +125,7 @@ func TestASlowRotationThatCannotBeStoredAgain(t *testing.T) {
 		}
 		faulty.After(nil)
 		m.write("rotate/k", body)
-		if got := m.current("k"); got != 2 {
-			t.Errorf("applied %v: version %d is the active one, want 2", applied, got)
-		}
+		wantEqual(t, fmt.Sprint("the active version, applied ", applied), m.current("k"), 2)
 		m.clock.Advance(58 * time.Minute)
 		m.wantCodes("VALID", former)
 		m.tick()

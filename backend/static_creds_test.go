@@ -3,6 +3,7 @@
 package backend
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -30,9 +31,7 @@ func (m *mount) creds() object {
 
 func (m *mount) wantTTL(want int) {
 	m.t.Helper()
-	if got := number(m.t, m.creds()["ttl"]); got != want {
-		m.t.Errorf("at %s ttl is %d, want %d", m.clock.Now().Format(time.StampMilli), got, want)
-	}
+	wantEqual(m.t, fmt.Sprintf("at %s ttl", m.clock.Now().Format(time.StampMilli)), m.creds()["ttl"], want)
 }
 
 func TestStaticCredsTellWhenToReadAgain(t *testing.T) {
@@ -43,9 +42,7 @@ func TestStaticCredsTellWhenToReadAgain(t *testing.T) {
 		"ttl": 1800, "rotation_period": 86400, "overlap_period": 7200, "version": 1, "last_vault_rotation": "2026-01-05T00:00:00Z", "next_vault_rotation": "2026-01-06T00:00:00Z",
 		"key_id": m.read("keys/acme")["key_id"],
 	}
-	if got := without(c, "api_key"); !same(got, want) {
-		t.Errorf("static-creds is %v, want %v", got, want)
-	}
+	wantEqual(t, "static-creds", without(c, "api_key"), want)
 	m.clock.Advance(23*time.Hour + 30*time.Minute)
 	m.wantTTL(1800)
 	m.clock.Advance(time.Second)
@@ -61,9 +58,7 @@ func TestStaticCredsTellWhenToReadAgain(t *testing.T) {
 	m.pass(2 * time.Minute) // the hour before counts as an outage, so the key gets a time of its own
 	m.clock.Advance(time.Hour)
 	m.tick()
-	if c := m.creds(); number(t, c["version"]) != 2 || number(t, c["ttl"]) != 1800 {
-		t.Errorf("after the rotation static-creds is %v", without(c, "api_key"))
-	}
+	wantValues(t, "after the rotation static-creds", m.creds(), object{"version": 2, "ttl": 1800})
 }
 
 func TestStaticCredsOfAPendingVersion(t *testing.T) {
@@ -71,9 +66,7 @@ func TestStaticCredsOfAPendingVersion(t *testing.T) {
 	m, v1 := mountWithAcme(t, object{"overlap_period": "2h"})
 	m.wantTTL(1800) // a quarter of the overlap
 	v2 := m.rotate("acme", object{"activation_delay": "10m"})
-	if c := m.creds(); c["api_key"] != v1 || number(t, c["ttl"]) != 600 {
-		t.Errorf("with a pending version static-creds is %v", without(c, "api_key"))
-	}
+	wantValues(t, "with a pending version static-creds", m.creds(), object{"api_key": v1, "ttl": 600})
 	m.clock.Advance(10 * time.Minute)
 	m.wantTTL(10)
 	m.pass(2 * time.Minute)
@@ -95,16 +88,12 @@ func TestStaticCredsOfACronSchedule(t *testing.T) {
 	t.Parallel()
 	m, _ := mountWithAcme(t, object{"rotation_schedule": "0 4 * * 1,3", "overlap_period": "12h", "refresh_interval": "2h"})
 	c := m.creds()
-	if number(t, c["rotation_period"]) != 5*86400 || c["next_vault_rotation"] != "2026-01-05T04:00:00Z" || number(t, c["ttl"]) != 7200 {
-		t.Errorf("before the Monday's rotation static-creds is %v", without(c, "api_key"))
-	}
+	wantValues(t, "before the rotation", c, object{"rotation_period": 5 * 86400, "next_vault_rotation": "2026-01-05T04:00:00Z", "ttl": 7200})
 	m.clock.Advance(3 * time.Hour)
 	m.wantTTL(3600)
 	m.pass(62 * time.Minute)
 	c = m.creds()
-	if number(t, c["rotation_period"]) != 2*86400 || c["next_vault_rotation"] != "2026-01-07T04:00:00Z" || number(t, c["version"]) != 2 {
-		t.Errorf("after the Monday's rotation static-creds is %v", without(c, "api_key"))
-	}
+	wantValues(t, "after the rotation", c, object{"rotation_period": 2 * 86400, "next_vault_rotation": "2026-01-07T04:00:00Z", "version": 2})
 }
 
 func TestStaticCredsOfKeysRotatedByHand(t *testing.T) {
@@ -118,14 +107,10 @@ func TestStaticCredsOfKeysRotatedByHand(t *testing.T) {
 	} {
 		m.role(c.role)
 		got := m.creds()
-		if number(t, got["ttl"]) != c.ttl || number(t, got["rotation_period"]) != c.period || got["next_vault_rotation"] != nil {
-			t.Errorf("with %v static-creds is %v", c.role, without(got, "api_key"))
-		}
+		wantValues(t, fmt.Sprint("with ", c.role), got, object{"ttl": c.ttl, "rotation_period": c.period, "next_vault_rotation": nil})
 	}
 	m.patch("roles/r", object{"refresh_interval": nil, "rotation_period": nil, "overlap_period": 0})
-	if got := m.creds(); number(t, got["ttl"]) != 60 || number(t, got["rotation_period"]) != 60 || number(t, got["overlap_period"]) != 0 {
-		t.Errorf("with overlap_period=0 static-creds is %v", without(got, "api_key"))
-	}
+	wantValues(t, "with overlap_period=0 static-creds", m.creds(), object{"ttl": 60, "rotation_period": 60, "overlap_period": 0})
 	m.patch("roles/r", object{"overlap_period": 2})
 	m.wantTTL(1)
 }
@@ -142,9 +127,7 @@ func TestStaticCredsOfADisabledKeyWaitForNothing(t *testing.T) {
 	}
 	m.clock.Advance(2 * time.Hour)
 	m.wantTTL(300)
-	if c := m.creds(); c["next_vault_rotation"] != nil {
-		t.Errorf("a disabled key is to be rotated at %v", c["next_vault_rotation"])
-	}
+	wantEqual(t, "the rotation of a disabled key", m.creds()["next_vault_rotation"], nil)
 }
 
 // TestStaticCredsFollowTheHardAge checks that clients read again when version_ttl ends
@@ -188,9 +171,7 @@ func TestStaticCredsSayWhyThereIsNone(t *testing.T) {
 	m.pass(2 * time.Hour) // the key gets no new version by itself
 	m.refused(http.StatusNotFound, logical.ReadOperation, "static-creds/ended", nil, "no active version")
 	next := m.rotate("ended", nil)
-	if m.read("static-creds/ended")["api_key"] != next {
-		t.Error("rotating did not revive the key")
-	}
+	wantEqual(t, "the revived key", m.read("static-creds/ended")["api_key"], next)
 }
 
 // TestAnAgentThatBehavesIsNeverRefused reads static-creds as Vault Agent does, which sleeps

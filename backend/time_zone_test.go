@@ -19,9 +19,7 @@ func TestKeysRotateOnceWhenClocksChange(t *testing.T) {
 		t.Helper()
 		m.clock.Advance(moment(t, at).Sub(m.clock.Now()))
 		m.tick()
-		if got := m.states(key); len(strings.Fields(got)) != want {
-			t.Errorf("%s at %s: %q, want %d versions", key, at, got, want)
-		}
+		wantEqual(t, "versions at "+at, len(strings.Fields(m.states(key))), want)
 	}
 	m.clock.Advance(time.Date(2026, 3, 28, 12, 0, 0, 0, time.UTC).Sub(epoch))
 	m.key("spring", nil)

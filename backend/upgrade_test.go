@@ -541,9 +541,7 @@ func TestStateOfEveryRelease(t *testing.T) {
 			codes("after a tick, and with nothing in memory,")
 			for code, want := range state.Claims {
 				w.secret(code)
-				if a := w.claimed(code); a.status != want {
-					t.Errorf("a claim code is answered %s, and was with status %d", a, want)
-				}
+				wantAnswer(t, "a claim code", w.claimed(code), want)
 			}
 			state.incidentsGoOn(t, w)
 			for n := range names {

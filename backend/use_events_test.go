@@ -28,26 +28,17 @@ func TestUseSurvivesARestart(t *testing.T) {
 	m.write("usage", report)
 	wants := func() {
 		t.Helper()
-		if v := versions(t, m.read("keys/acme"))[0]; number(t, v["use_count"]) != 7 || v["last_used_time"] != "2026-01-05T00:00:00Z" {
-			t.Errorf("the key says %v, %v", v["use_count"], v["last_used_time"])
-		}
-		if v := aMap(t, aMap(t, m.read("usage/acme")["versions"])["1"]); number(t, v["use_count"]) != 7 {
-			t.Errorf("usage says %v", v)
-		}
+		wantValues(t, "the key", versions(t, m.read("keys/acme"))[0], object{"use_count": 7, "last_used_time": "2026-01-05T00:00:00Z"})
+		wantEqual(t, "usage says", mapAt(t, m.read("usage/acme"), "versions", "1")["use_count"], 7)
 	}
 	wants()
 	m.flush()
 	wants()
 	m = m.reopen()
 	wants()
-	if got := m.write("usage", report); got["duplicate"] != true {
-		t.Errorf("a report that is sent again answers %v", got)
-	}
+	wantEqual(t, "a report that is sent again", m.write("usage", report)["duplicate"], true)
 	wants()
-	history := toJSON(m.read("history/acme"))
-	if strings.Count(history, "version.first_used") != 1 {
-		t.Errorf("the history is %s", history)
-	}
+	m.wantTold("version.first_used", "version.first_used")
 }
 
 // TestAReportIsAnsweredWhenItsSourcesAreStored checks that a report is confirmed only once
@@ -69,9 +60,7 @@ func TestAReportIsAnsweredWhenItsSourcesAreStored(t *testing.T) {
 			report := m.reports()
 			first := report(object{fieldKeyID: m.read("keys/acme")[fieldKeyID], fieldVersion: 1, fieldSource: "us", "count": 3})
 			faulty.Inject(storetest.Fault{At: 1, WritesOnly: true, Applied: c.applied, Rest: !c.applied})
-			if a := m.request(logical.UpdateOperation, "usage", first); a.status != http.StatusInternalServerError || !strings.Contains(a.errText, "send it again") {
-				t.Errorf("a report whose source is not stored answers %s", a)
-			}
+			wantAnswer(t, "a report whose source is not stored", m.request(logical.UpdateOperation, "usage", first), http.StatusInternalServerError, "send it again")
 			faulty.Heal()
 			// Storage gets the number of the report, but not its counts.
 			cut := func() {
@@ -85,9 +74,7 @@ func TestAReportIsAnsweredWhenItsSourcesAreStored(t *testing.T) {
 				cut()
 				m = m.crash()
 			}
-			if got := m.write("usage", first); got["duplicate"] != true {
-				t.Errorf("the repeated report answers %v", got)
-			}
+			wantEqual(t, "the repeated report", m.write("usage", first)["duplicate"], true)
 			if !c.crash {
 				cut()
 			}
@@ -111,9 +98,7 @@ func TestAnIdleMinuteCostsNothingWithWebhooksToo(t *testing.T) {
 			m.clock.Advance(time.Minute)
 			m.tick()
 			m.flush()
-			if got := counting.Total(); got.All() != 0 {
-				t.Errorf("an idle minute costs %s", got)
-			}
+			wantEqual(t, "an idle minute costs", counting.Total().All(), 0)
 		}
 	}
 	idle()
@@ -155,9 +140,7 @@ func TestANoticeThatFailsHoldsNobodyUp(t *testing.T) {
 	}
 	history := func(name, event string, want int) {
 		t.Helper()
-		if n := strings.Count(toJSON(m.read("history/"+name)), event); n != want {
-			t.Errorf("%d times %s of %s, want %d", n, event, name, want)
-		}
+		wantEqual(t, event+" of "+name, strings.Count(toJSON(m.read("history/"+name)), event), want)
 	}
 	history("good", "version.first_used", 1)
 	history("bad", "anomaly.detected", 0)
@@ -228,13 +211,9 @@ func TestFirstUsesThatCannotBeToldHoldNothingUp(t *testing.T) {
 			if err := e.tellOnce(t.Context()); !errors.Is(err, storetest.ErrInjected) {
 				t.Errorf("telling says %v", err)
 			}
-			if err := e.flush(t.Context()); err != nil {
-				t.Errorf("the flush says %v", err)
-			}
+			stopOn(t, e.flush(t.Context()))
 		}
-		if waiting := len(e.useEvents.queue.Items()); waiting != len(names) {
-			t.Errorf("%d notices wait of %d first uses", waiting, len(names))
-		}
+		wantEqual(t, "notices that wait", len(e.useEvents.queue.Items()), len(names))
 		faulty.Heal()
 		if crash {
 			m = m.crash()
@@ -246,9 +225,7 @@ func TestFirstUsesThatCannotBeToldHoldNothingUp(t *testing.T) {
 			if i == 0 {
 				want = 9
 			}
-			if got := number(t, versions(t, m.read("keys/"+name))[0]["use_count"]); got != want {
-				t.Errorf("crash %v: %s was used %d times, want %d", crash, name, got, want)
-			}
+			wantEqual(t, fmt.Sprintf("crash %v: uses of %s", crash, name), versions(t, m.read("keys/"+name))[0]["use_count"], want)
 			if n := strings.Count(toJSON(m.read("history/"+name)), "version.first_used"); n != 1 {
 				t.Errorf("crash %v: the first use of %s is told %d times", crash, name, n)
 			}

@@ -3,6 +3,7 @@
 package backend
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -40,9 +41,7 @@ func TestCodesAreDecidedInTheirOrder(t *testing.T) {
 	m.write("keys/acme", object{"enabled": false})
 	m.write("revoke/acme", object{"version": 1, "compromised": true})
 	m.write("revoke/acme", object{"version": 2})
-	if id := m.verdict(v1, bad)["key_id"]; id != m.read("keys/acme")["key_id"] {
-		t.Errorf("verify names the key %v", id)
-	}
+	wantEqual(t, "verify names the key", m.verdict(v1, bad)["key_id"], m.read("keys/acme")["key_id"])
 	base := object{"name": "acme", "role": "r", "custom_metadata": object{}, "scopes": []any{"read"}, "valid": false}
 	with := func(more object) object { return join2(base, more) }
 	m.wantVerdict(v1, bad, with(object{"code": "COMPROMISED", "version": 1, "state": "compromised", "superseded_by": 2, "overlap_ends": "2026-01-05T01:00:00Z", "accepted_until": "2026-01-05T00:00:00Z", "expire_time": "2026-01-05T02:00:00Z"}))
@@ -78,15 +77,11 @@ func TestNothingIsToldOfAKeyThatIsNotKnown(t *testing.T) {
 		"key_" + strings.Repeat("a", 12) + "_" + strings.Repeat("b", 32) + token.Checksum("key_"+strings.Repeat("a", 12)+"_"+strings.Repeat("b", 32)): "NOT_FOUND",
 		"imported-looking-0123456789": "MALFORMED",
 	} {
-		if got := m.verdict(presented, nil); !same(got, object{"valid": false, "code": code}) {
-			t.Errorf("verify answers %v, want %s and nothing else", got, code)
-		}
+		wantEqual(t, "without imports", m.verdict(presented, nil), object{"valid": false, "code": code})
 	}
 	m.write("keys/brought", object{"role": "r", "import_key": "legacy-token-0123456789"})
 	for presented, code := range map[string]string{wrong: "NOT_FOUND", "imported-looking-0123456789": "NOT_FOUND", "too short": "MALFORMED", "with a space 0123456789": "MALFORMED"} {
-		if got := m.verdict(presented, nil); !same(got, object{"valid": false, "code": code}) {
-			t.Errorf("with imports verify answers %v, want %s and nothing else", got, code)
-		}
+		wantEqual(t, "with imports", m.verdict(presented, nil), object{"valid": false, "code": code})
 	}
 }
 
@@ -106,18 +101,14 @@ func TestGarbageCostsNoStorage(t *testing.T) {
 	guessed := m.guess()
 	m.code(guessed) // an unknown id is read only once
 	for _, presented := range []string{known, guessed, known[:len(known)-1], known + "x", "imported-looking-0123456789", "", strings.Repeat("x", 1<<20)} {
-		if n := cost(presented); n != 0 {
-			t.Errorf("verify of a string of %d characters costs %d operations", len(presented), n)
-		}
+		wantEqual(t, fmt.Sprintf("operations for %d characters", len(presented)), cost(presented), 0)
 	}
 	m.write("keys/brought", object{"role": "r", "import_key": "legacy-token-0123456789"})
 	m.code("legacy-token-0123456789")
 	if first, second := cost("imported-looking-0123456789"), cost("imported-looking-0123456789"); first != 1 || second != 0 {
 		t.Errorf("with imports an unknown string costs %d operations, and %d again", first, second)
 	}
-	if n := cost("legacy-token-0123456789"); n != 0 {
-		t.Errorf("verify of an imported key that is cached costs %d operations", n)
-	}
+	wantEqual(t, "operations for an imported key that is cached", cost("legacy-token-0123456789"), 0)
 }
 
 // TestDeadlinesHoldToTheMillisecondWithoutATick checks rule 2 of the design: deadlines are
@@ -152,9 +143,7 @@ func TestALateTickEndsNothingEarlyAndAcceptsNothing(t *testing.T) {
 	m.wantCodes("RETIRED VALID", v1, v2)
 	m.tick()
 	m.wantCodes("RETIRED VALID", v1, v2)
-	if v := versions(t, m.read("keys/acme"))[1]; v["ended_time"] != "2026-01-05T01:00:00Z" {
-		t.Errorf("the end is recorded as %v", v["ended_time"])
-	}
+	wantEqual(t, "the end is recorded as", versions(t, m.read("keys/acme"))[1]["ended_time"], "2026-01-05T01:00:00Z")
 }
 
 func TestScopesInForceAreThoseOfKeyAndRoleNow(t *testing.T) {
@@ -162,29 +151,23 @@ func TestScopesInForceAreThoseOfKeyAndRoleNow(t *testing.T) {
 	m := mountWithRole(t, object{"scopes": []any{"a:*", "b"}, "overlap_period": "1h"})
 	whole := m.key("whole", nil)
 	narrow := m.key("narrow", object{"scopes": []any{"a:x", "b"}})
-	scopes := func(presented string) string {
+	wantScopes := func(presented string, want ...string) {
 		t.Helper()
-		return toJSON(m.verdict(presented, nil)["scopes"])
+		wantEqual(t, "scopes", m.verdict(presented, nil)["scopes"], append([]string{}, want...))
 	}
-	if scopes(whole) != `["a:*","b"]` || scopes(narrow) != `["a:x","b"]` {
-		t.Errorf("scopes are %s and %s", scopes(whole), scopes(narrow))
-	}
+	wantScopes(whole, "a:*", "b")
+	wantScopes(narrow, "a:x", "b")
 	m.role(object{"scopes": []any{"a:*", "c"}})
-	if scopes(whole) != `["a:*","c"]` || scopes(narrow) != `["a:x"]` {
-		t.Errorf("after the role has changed, scopes are %s and %s", scopes(whole), scopes(narrow))
-	}
+	wantScopes(whole, "a:*", "c")
+	wantScopes(narrow, "a:x")
 	m.write("keys/narrow", object{"custom_metadata": object{"a": "b"}}) // a scope that the role no longer has does not prevent other changes
 	next := m.rotate("whole", object{"overlap_scopes": []any{"c"}})
-	if scopes(whole) != `["c"]` || scopes(next) != `["a:*","c"]` {
-		t.Errorf("after overlap_scopes, scopes are %s and %s", scopes(whole), scopes(next))
-	}
+	wantScopes(whole, "c")
+	wantScopes(next, "a:*", "c")
 	last := m.rotate("narrow", object{"overlap_scopes": []any{}})
-	if scopes(narrow) != `[]` || scopes(last) != `["a:x"]` {
-		t.Errorf("after empty overlap_scopes, scopes are %s and %s", scopes(narrow), scopes(last))
-	}
-	if got := m.verdict(narrow, object{"scopes": "a:x"})["code"]; got != "INSUFFICIENT_SCOPE" {
-		t.Errorf("a version with no scopes left is answered %v", got)
-	}
+	wantScopes(narrow)
+	wantScopes(last, "a:x")
+	wantEqual(t, "a version with no scopes left", m.verdict(narrow, object{"scopes": "a:x"})["code"], "INSUFFICIENT_SCOPE")
 }
 
 func TestOverlapScopesOfARoleNarrowOnlyPastTheOverlap(t *testing.T) {
@@ -210,9 +193,7 @@ func TestKeysBoundToAddresses(t *testing.T) {
 		"10.1.2.3": "VALID", "10.2.0.1": "FORBIDDEN_SOURCE", "192.0.2.7": "FORBIDDEN_SOURCE", "2001:db8::1": "VALID", "2001:DB8:0::1": "VALID", "2001:db8::2": "FORBIDDEN_SOURCE",
 		"": "FORBIDDEN_SOURCE", "::ffff:10.1.0.1": "VALID", "10.1.2.3:443": "VALID", "[::1]": "FORBIDDEN_SOURCE",
 	} {
-		if got := m.verdict(presented, object{"source_ip": ip})["code"]; got != code {
-			t.Errorf("from %q verify answers %v, want %s", ip, got, code)
-		}
+		wantEqual(t, fmt.Sprintf("from %q verify", ip), m.verdict(presented, object{"source_ip": ip})["code"], code)
 	}
 	for _, ip := range []string{"10.1.2", "[10.1.2.3", "10.1.2.3, 10.1.2.4", "localhost", "10.1.2.3/32"} {
 		m.refused(badStatus, logical.UpdateOperation, "verify", object{"api_key": presented, "source_ip": ip}, "source_ip")
@@ -234,16 +215,10 @@ func TestAFloodOfUnknownKeysIsToldToTryAgain(t *testing.T) {
 	}
 	m.wantCodes("VALID", known) // known keys are not limited
 	last := object{fieldAPIKey: unknown[len(unknown)-1]}
-	if a := m.request(logical.UpdateOperation, "verify", last); a.status != 429 {
-		t.Errorf("a single one is answered %s, want 429", a)
-	}
+	wantAnswer(t, "a single one", m.request(logical.UpdateOperation, "verify", last), 429)
 	m.entity = "somebody-else"
-	if a := m.request(logical.UpdateOperation, "verify", last); a.data["code"] != "NOT_FOUND" {
-		t.Errorf("another caller is answered %s", a)
-	}
+	wantEqual(t, "another caller", m.request(logical.UpdateOperation, "verify", last).data["code"], "NOT_FOUND")
 	m.entity = "entity-1"
 	m.clock.Advance(time.Minute)
-	if a := m.request(logical.UpdateOperation, "verify", last); a.data["code"] != "NOT_FOUND" {
-		t.Errorf("after a minute the answer is %s", a)
-	}
+	wantEqual(t, "after a minute the answer", m.request(logical.UpdateOperation, "verify", last).data["code"], "NOT_FOUND")
 }

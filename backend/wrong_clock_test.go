@@ -39,9 +39,7 @@ func TestAKeyRotatesInTimeAfterAWrongClock(t *testing.T) {
 			stopOn(t, m.engineNow().keeper.ReindexQueued(t.Context()))
 			m.clock.Advance(24 * time.Hour)
 			m.tick()
-			if version := m.current("acme"); version != 2 {
-				t.Errorf("a day later the key has version %d", version)
-			}
+			wantEqual(t, "a day later the key has version", m.current("acme"), 2)
 		})
 	}
 }
