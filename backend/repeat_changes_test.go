@@ -69,7 +69,7 @@ func TestARepeatedChangeIsMadeOnce(t *testing.T) {
 	for name, sc := range changes() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			base := worldForRepeats(t)
+			base := newCutWorld(t)
 			sc.prepare(base)
 			send := func(w *cutWorld) *answer {
 				w.requestID = id

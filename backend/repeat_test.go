@@ -55,14 +55,6 @@ func repeats() map[string]repeated {
 	}
 }
 
-// worldForRepeats returns an empty world that does nothing in the background.
-func worldForRepeats(t *testing.T) *cutWorld {
-	t.Helper()
-	m, faulty := faultyMount(t)
-	m.still()
-	return &cutWorld{mount: m, faulty: faulty}
-}
-
 func claimable(w *cutWorld) {
 	acme()(w)
 	w.key("new", nil)
@@ -80,7 +72,7 @@ func TestARepeatedRequestIsAnsweredWhatTheFirstMade(t *testing.T) {
 	for name, sc := range repeats() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			base := worldForRepeats(t)
+			base := newCutWorld(t)
 			sc.prepare(base)
 			base.tokens = slices.Sorted(maps.Keys(base.secrets))
 			keys := len(base.memory.Paths("key/"))
@@ -139,7 +131,7 @@ func (sc repeated) check(t *testing.T, when string, w *cutWorld, keys int) {
 // rotated once.
 func TestARepeatedRotationOfARoleIsAnsweredItsJob(t *testing.T) {
 	t.Parallel()
-	base := worldForRepeats(t)
+	base := newCutWorld(t)
 	several(base)
 	begun := 0
 	for fault := range storetest.AtEach(lostWrites...) {

@@ -322,7 +322,7 @@ func (w *cutWorld) answersOf(names map[string]bool) map[string]object {
 // stateOfToday returns what this code stores, with its answers.
 func stateOfToday(t *testing.T) *keptState {
 	t.Helper()
-	w := worldForRepeats(t)
+	w := newCutWorld(t)
 	history(w)
 	w.restart() // what is only in memory is lost
 	kept := &keptState{Time: w.clock.Now(), Entries: map[string]json.RawMessage{}, Codes: map[string]string{}, Claims: map[string]int{}}
