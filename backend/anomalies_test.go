@@ -45,13 +45,13 @@ func (m *mount) wantFindings(name string, want ...[]string) {
 // count, because they are typing errors.
 func TestWrongSecretsForARealIDAreTold(t *testing.T) {
 	t.Parallel()
-	m, v1 := acmeMount(t, nil)
+	m, v1 := mountWithAcme(t, nil)
 	m.key("globex", nil)
 	guess := func(n int) {
 		t.Helper()
 		for range n {
 			guessed, err := token.New(rand.Reader, token.Format{}, m.keyID("acme"))
-			noErr(t, err)
+			stopOn(t, err)
 			m.wantCodes("NOT_FOUND", guessed)
 		}
 	}
@@ -78,7 +78,7 @@ func TestWrongSecretsForARealIDAreTold(t *testing.T) {
 // once.
 func TestTheUseOfAnEndedVersionIsTold(t *testing.T) {
 	t.Parallel()
-	m, v1 := acmeMount(t, object{"overlap_period": "1h"})
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h"})
 	v2 := m.rotate("acme", nil)
 	m.use(v1, "left-behind")
 	m.use(v2, "eu")
@@ -247,8 +247,7 @@ func TestAnOutageOfVaultIsNoFinding(t *testing.T) {
 // read an hour for a day, which shows whether its keys fell silent, and then nothing.
 func TestAMountThatIsNoLongerUsedCostsAReadAnHourForADay(t *testing.T) {
 	t.Parallel()
-	m, counting := countedMount(t)
-	m.role(nil)
+	m, counting := mountThatCounts(t, nil)
 	m.use(m.key("acme", nil), "eu")
 	m.pass(time.Minute)
 	m.flush()
@@ -291,8 +290,7 @@ func (m *mount) usedHourly(n int, tokens map[string]string) {
 // networks is not.
 func TestANewNetworkIsTold(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	acme, cloud := m.key("acme", nil), m.key("cloud", nil)
 	used := 0
 	hours := func(n int, addresses ...string) {
@@ -318,7 +316,7 @@ func TestANewNetworkIsTold(t *testing.T) {
 // because all others use the pending one.
 func TestTheCurrentVersionIsNotAnOldOne(t *testing.T) {
 	t.Parallel()
-	m, v1 := acmeMount(t, nil)
+	m, v1 := mountWithAcme(t, nil)
 	m.usedHourly(11*24, map[string]string{"203.0.113.7": v1, "198.51.100.1": v1})
 	v2 := m.rotate("acme", object{"activation_delay": "240h"})
 	m.usedHourly(24, map[string]string{"203.0.113.7": v2, "198.51.100.1": v2})
@@ -330,9 +328,7 @@ func TestTheCurrentVersionIsNotAnOldOne(t *testing.T) {
 // its owner.
 func TestAThiefWhoExchangesWithTheOwnerIsTold(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.selfRole(nil)
-	v1 := m.key("acme", nil)
+	m, v1 := mountWithHolder(t, nil)
 	m.usedHourly(11*24, map[string]string{"203.0.113.7": v1})
 	for _, address := range []string{"203.0.113.7", "192.0.2.1"} {
 		if a := m.held(rotateSelfPattern, v1, address, address); a.status != http.StatusOK {

@@ -45,12 +45,8 @@ func TestAfterAMonthEachKeyRotatesOnceAndNotAllAtOnce(t *testing.T) {
 			return m
 		},
 	} {
-		m := newMount(t)
-		m.role(object{"rotation_period": "24h", "overlap_period": "6h"})
-		var tokens []string
-		for i := range 60 {
-			tokens = append(tokens, m.key(fmt.Sprintf("k%d", i), nil))
-		}
+		m := mountWithRole(t, object{"rotation_period": "24h", "overlap_period": "6h"})
+		tokens := m.numberedKeys(60)
 		m = month(m)
 		most, last := 0, 0
 		for range 65 {
@@ -95,7 +91,7 @@ func TestTheNextRotationIsShownInItsWindow(t *testing.T) {
 			for path, shown := range map[string]object{
 				"keys": m.read("keys/acme"), "static-creds": m.read("static-creds/acme"), "inventory": m.inventoryOf(nil)["acme"],
 			} {
-				wantSome(t, path, shown, object{"next_vault_rotation": next})
+				wantValues(t, path, shown, object{"next_vault_rotation": next})
 			}
 			m.pass(23*time.Hour + 57*time.Minute)
 			m.wantCurrent("before that time", "acme", version)
@@ -113,7 +109,7 @@ func TestTheNextRotationIsShownInItsWindow(t *testing.T) {
 // resumed waits for the next one, although a tick looks at it before, for the overlap under way.
 func TestAPauseOfRotationsKeepsToTheWindow(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1h", "overlap_period": "48h", "max_accepted_versions": 4})
+	m, _ := mountWithAcme(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1h", "overlap_period": "48h", "max_accepted_versions": 4})
 	m.pass(27*time.Hour + 30*time.Minute)
 	m.role(object{"disable_automated_rotation": true})
 	m.pass(4*time.Hour + 30*time.Minute)
@@ -128,10 +124,10 @@ func TestAPauseOfRotationsKeepsToTheWindow(t *testing.T) {
 // window, also if the key has missed an earlier one.
 func TestALateTickMissesNoWindow(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1m", "overlap_period": "2h"})
+	m, _ := mountWithAcme(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1m", "overlap_period": "2h"})
 	m.clock.Advance(6 * time.Hour) // the engine is down at four
 	m.pass(10 * time.Minute)
-	wantSome(t, "after a missed window", m.read("keys/acme"), object{"next_vault_rotation": "2026-01-06T04:00:00Z"})
+	wantValues(t, "after a missed window", m.read("keys/acme"), object{"next_vault_rotation": "2026-01-06T04:00:00Z"})
 	m.pass(21*time.Hour + 49*time.Minute)
 	m.wantCurrent("before the second window", "acme", 1)
 	m.clock.Advance(150 * time.Second)
@@ -143,7 +139,7 @@ func TestALateTickMissesNoWindow(t *testing.T) {
 // last one was refused until its window was over.
 func TestARotationIsAnnouncedAfterABlockedOne(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1h", "overlap_period": "1h", "max_accepted_versions": 2})
+	m, _ := mountWithAcme(t, object{"rotation_schedule": "0 4 * * *", "rotation_window": "1h", "overlap_period": "1h", "max_accepted_versions": 2})
 	m.pass(3 * time.Hour)
 	m.rotate("acme", object{"overlap_period": "5h"})
 	m.pass(62 * time.Minute)
@@ -152,7 +148,7 @@ func TestARotationIsAnnouncedAfterABlockedOne(t *testing.T) {
 	m.wantCurrent("without room for a third", "acme", 2)
 	wantSaid(t, "the history", toJSON(m.read("history/acme")), "rotation.blocked", "planned for 2026-01-06T04:00:00Z")
 	m.pass(32 * time.Minute)
-	wantSome(t, "with room", m.read("keys/acme"), object{"current_version": 3, "rotation_blocked": nil})
+	wantValues(t, "with room", m.read("keys/acme"), object{"current_version": 3, "rotation_blocked": nil})
 }
 
 // TestCopiedEventsMoveNoRotation checks that a key that missed its window waits for the next one, also
@@ -176,7 +172,7 @@ func TestCopiedEventsMoveNoRotation(t *testing.T) {
 // key keeps so few versions that the old one is removed in the same step.
 func TestTheEndOfEachRolloverIsRecorded(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"rotation_period": "1h", "overlap_period": "1h", "max_accepted_versions": 2, "max_versions": 2, "rollback_window": 0})
+	m, _ := mountWithAcme(t, object{"rotation_period": "1h", "overlap_period": "1h", "max_accepted_versions": 2, "max_versions": 2, "rollback_window": 0})
 	m.pass(4*time.Hour + 10*time.Minute)
 	h := toJSON(m.read("history/acme"))
 	retired, completed := strings.Count(h, `"version.retired"`), strings.Count(h, `"rollover.completed"`)
@@ -187,7 +183,7 @@ func TestTheEndOfEachRolloverIsRecorded(t *testing.T) {
 
 func TestAScheduledRotationWaitsForThePendingVersion(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"rotation_period": "1h", "overlap_period": "30m"})
+	m, _ := mountWithAcme(t, object{"rotation_period": "1h", "overlap_period": "30m"})
 	m.rotate("acme", object{"activation_delay": "3h"})
 	m.pass(2*time.Hour + 30*time.Minute)
 	m.wantStates("acme", "active pending")
@@ -198,7 +194,7 @@ func TestAScheduledRotationWaitsForThePendingVersion(t *testing.T) {
 
 func TestExtendUntilDrained(t *testing.T) {
 	t.Parallel()
-	m, v1 := acmeMount(t, object{"overlap_period": "1h", "max_overlap_period": "10h", "extend_until_drained": true, "drain_quiet_period": "30m"})
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h", "max_overlap_period": "10h", "extend_until_drained": true, "drain_quiet_period": "30m"})
 	v2 := m.rotate("acme", nil)
 	for range 6 {
 		m.verdict(v1, object{"source": "eu"})
@@ -224,11 +220,8 @@ func TestExtendUntilDrained(t *testing.T) {
 // job has filed the keys again.
 func TestARolesScheduleShowsAtOnce(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "720h", "overlap_period": "30m"})
-	for i := range 20 {
-		m.key(fmt.Sprintf("k%d", i), nil)
-	}
+	m := mountWithRole(t, object{"rotation_period": "720h", "overlap_period": "30m"})
+	m.numberedKeys(20)
 	for _, c := range []struct {
 		role object
 		next any
@@ -237,7 +230,7 @@ func TestARolesScheduleShowsAtOnce(t *testing.T) {
 		{object{"rotation_period": 0, "rotation_schedule": "0 1 * * *"}, "2026-01-05T01:00:00Z"}, {object{"rotation_schedule": "", "rotation_period": "1h"}, "2026-01-05T01:00:00Z"},
 	} {
 		m.role(c.role)
-		wantSome(t, fmt.Sprint("after ", c.role), m.read("keys/k7"), object{"next_vault_rotation": c.next})
+		wantValues(t, fmt.Sprint("after ", c.role), m.read("keys/k7"), object{"next_vault_rotation": c.next})
 	}
 	m.tick() // this runs the job
 	m.pass(62 * time.Minute)
@@ -254,9 +247,7 @@ func TestTheJobAfterAChangeOfScheduleSurvivesARestart(t *testing.T) {
 	t.Parallel()
 	m, faulty := faultyMount(t)
 	m.role(object{"overlap_period": "30m"})
-	for i := range 30 {
-		m.key(fmt.Sprintf("k%d", i), nil)
-	}
+	m.numberedKeys(30)
 	hang := make(chan struct{})
 	var saved atomic.Bool // before that, the request itself lists the keys, to count those that are due
 	faulty.Before(func(op storetest.Op) {
@@ -281,12 +272,9 @@ func TestTheJobAfterAChangeOfScheduleSurvivesARestart(t *testing.T) {
 
 func TestRotatingARole(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "max_accepted_versions": 2})
+	m := mountWithRole(t, object{"overlap_period": "1h", "max_accepted_versions": 2})
 	m.write("roles/other", nil)
-	for i := range 20 {
-		m.key(fmt.Sprintf("k%02d", i), nil)
-	}
+	m.numberedKeys(20)
 	m.key("off", object{"enabled": false})
 	m.key("ended", nil)
 	m.write("revoke/ended", object{"version": 1, "force": true})
@@ -298,28 +286,26 @@ func TestRotatingARole(t *testing.T) {
 	m.remove("keys/gone")
 
 	job := m.write("roles/r/rotate", object{"reason": "a leak in CI"})
-	wantSome(t, "the job", job, object{"state": "running", "started_time": "2026-01-05T00:00:00Z", "finished_time": nil})
+	wantValues(t, "the job", job, object{"state": "running", "started_time": "2026-01-05T00:00:00Z", "finished_time": nil})
 	m.refused(badStatus, logical.UpdateOperation, "roles/r/rotate", nil, "under way")
-	wantSome(t, "before a tick", m.read("roles/r/rotate"), object{"state": "running", "percent": 0})
+	wantValues(t, "before a tick", m.read("roles/r/rotate"), object{"state": "running", "percent": 0})
 	m.tick()
 	done := m.read("roles/r/rotate")
 	want := object{
 		"job_id": job["job_id"], "state": "finished", "rotated": 20, "retired": 0, "skipped": 3, "failed": 1, "percent": 100, "started_time": "2026-01-05T00:00:00Z", "finished_time": "2026-01-05T00:00:00Z",
 	}
-	if got := without(done, "failures"); !same(got, want) {
-		t.Errorf("the job is %v, want %v", got, want)
-	}
+	wantEqual(t, "the job", without(done, "failures"), want)
 	wantSaid(t, "its failures", toJSON(done["failures"]), `"key":"full"`, "max_accepted_versions")
 	for i := range 20 {
-		m.wantStates(fmt.Sprintf("k%02d", i), "retiring active")
+		m.wantStates(fmt.Sprintf("k%d", i), "retiring active")
 	}
 	m.wantStates("off", "active")
 	m.wantStates("ended", "revoked")
 	m.wantStates("stranger", "active")
-	wantSaid(t, "history", toJSON(m.read("history/k00")), text(t, job["job_id"]), "a leak in CI")
+	wantSaid(t, "history", toJSON(m.read("history/k0")), text(t, job["job_id"]), "a leak in CI")
 	m.write("roles/r/rotate", object{"overlap_period": 0, "force": true})
 	m.tick()
-	m.wantStates("k00", "retired retired active")
+	m.wantStates("k0", "retired retired active")
 	if again := m.read("roles/r/rotate"); again["job_id"] == job["job_id"] || number(t, again["rotated"]) != 21 {
 		t.Errorf("the second job is %v", again)
 	}
@@ -327,19 +313,19 @@ func TestRotatingARole(t *testing.T) {
 	m.refused(http.StatusNotFound, logical.ReadOperation, "roles/empty/rotate", nil)
 	m.write("roles/empty/rotate", nil)
 	m.tick()
-	wantSome(t, "the job of an empty role", m.read("roles/empty/rotate"), object{"state": "finished", "rotated": 0})
+	wantValues(t, "the job of an empty role", m.read("roles/empty/rotate"), object{"state": "finished", "rotated": 0})
 }
 
 func TestSweep(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"rotation_period": "1h", "overlap_period": "30m", "notify_before": 0, "reminders": []any{}})
+	m, _ := mountWithAcme(t, object{"rotation_period": "1h", "overlap_period": "30m", "notify_before": 0, "reminders": []any{}})
 	m.key("bcme", nil)
 	m.clock.Advance(time.Hour - time.Second)
-	wantSome(t, "before anything is due sweep", m.sweep(), object{"keys": 0, "damaged": 0, "suspended": false})
+	wantValues(t, "before anything is due sweep", m.sweep(), object{"keys": 0, "damaged": 0, "suspended": false})
 	m.clock.Advance(time.Second + time.Millisecond) // the minute is still open
-	wantSome(t, "sweep", m.sweep(), object{"keys": 2})
+	wantValues(t, "sweep", m.sweep(), object{"keys": 2})
 	m.wantStates("acme", "retiring active")
-	wantSome(t, "a second sweep", m.sweep(), object{"keys": 0})
+	wantValues(t, "a second sweep", m.sweep(), object{"keys": 0})
 	m.clock.Advance(30 * time.Minute)
 	m.sweep()
 	m.wantStates("bcme", "retired active")
@@ -347,7 +333,7 @@ func TestSweep(t *testing.T) {
 
 func TestAKeyWhoseHardAgeIsOverIsRotatedAtOnce(t *testing.T) {
 	t.Parallel()
-	m, v1 := acmeMount(t, object{"rotation_period": "2h", "overlap_period": "30m", "version_ttl": "150m"})
+	m, v1 := mountWithAcme(t, object{"rotation_period": "2h", "overlap_period": "30m", "version_ttl": "150m"})
 	m.clock.Advance(3 * time.Hour) // an outage
 	m.wantCodes("EXPIRED", v1)
 	m.pass(2 * time.Minute)
@@ -357,7 +343,7 @@ func TestAKeyWhoseHardAgeIsOverIsRotatedAtOnce(t *testing.T) {
 
 func TestAutomationLeavesKeysAloneThatWereEndedByForce(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"rotation_period": "1h", "overlap_period": "30m"})
+	m, _ := mountWithAcme(t, object{"rotation_period": "1h", "overlap_period": "30m"})
 	m.write("revoke/acme", object{"all": true, "force": true})
 	m.pass(3 * time.Hour)
 	m.wantStates("acme", "revoked")
@@ -383,7 +369,7 @@ func TestAChangeOfARoleDoesNotOvertakeAClientThatSleeps(t *testing.T) {
 		for _, bulk := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, bulk %v", name, bulk), func(t *testing.T) {
 				t.Parallel()
-				m, key := acmeMount(t, c.before)
+				m, key := mountWithAcme(t, c.before)
 				m.clock.Advance(23 * time.Hour)
 				wake := m.clock.Now().Add(time.Duration(number(t, m.read("static-creds/acme")["ttl"]))*time.Second + time.Second)
 				m.write("roles/r", c.after)
@@ -392,7 +378,7 @@ func TestAChangeOfARoleDoesNotOvertakeAClientThatSleeps(t *testing.T) {
 					m.write("roles/r/rotate", nil)
 				}
 				for m.clock.Now().Before(wake) {
-					noErr(t, m.opened().bulk.Run(t.Context()))
+					stopOn(t, m.opened().bulk.Run(t.Context()))
 					m.write("sweep", nil)
 					m.wantCodes("VALID", key)
 					m.clock.Advance(min(time.Minute, wake.Sub(m.clock.Now())))
@@ -411,8 +397,7 @@ func TestAChangeOfARoleDoesNotOvertakeAClientThatSleeps(t *testing.T) {
 // that the clients of an earlier wave have to change again, and nobody else does.
 func TestRotatingARoleWarnsOfClientsWhoHaveJustChanged(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "24h"})
+	m := mountWithRole(t, object{"overlap_period": "24h"})
 	m.write("roles/other", object{"overlap_period": "24h"})
 	for _, name := range []string{"first", "second", "third"} {
 		m.key(name, nil)
@@ -438,7 +423,7 @@ func TestRotatingARoleWarnsOfClientsWhoHaveJustChanged(t *testing.T) {
 
 func TestRotateWarnsOfWhatClientsWereToldBeforeAChange(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"overlap_period": "24h"})
+	m, _ := mountWithAcme(t, object{"overlap_period": "24h"})
 	m.write("roles/r", object{"overlap_period": "10m"})
 	m.wantOnlyWarnings(m.request(logical.UpdateOperation, "rotate/acme", nil), "")
 	m.wantOnlyWarnings(m.request(logical.UpdateOperation, "roles/r/rotate", object{"overlap_period": "10m"}), "", "clients were told to look for a new one every")

@@ -340,7 +340,7 @@ func TestDurationsInEveryForm(t *testing.T) {
 			t.Errorf("%v (%T): %s", v, v, a)
 			continue
 		}
-		wantSome(t, fmt.Sprintf("%v (%T)", v, v), m.read("roles/r"), object{"drain_quiet_period": want})
+		wantValues(t, fmt.Sprintf("%v (%T)", v, v), m.read("roles/r"), object{"drain_quiet_period": want})
 	}
 }
 
@@ -497,7 +497,7 @@ func TestBatches(t *testing.T) {
 	m.refused(badStatus, logical.UpdateOperation, "import", nil, "batch_input")
 	m.refused(badStatus, logical.UpdateOperation, "verify", nil, "api_key")
 	m.refused(badStatus, logical.UpdateOperation, "verify", object{"batch_input": []any{}, "api_key": marker}, "batch_input", "api_key")
-	wantSome(t, "an empty batch", m.write("import", object{"batch_input": []any{}}), object{"batch_results": []any{}})
+	wantValues(t, "an empty batch", m.write("import", object{"batch_input": []any{}}), object{"batch_results": []any{}})
 
 	good := object{"name": "good", "role": "r", "import_key": m.secret("good-token-0123456789"), "scopes": []any{"read"}}
 	bad := []struct {
@@ -518,7 +518,7 @@ func TestBatches(t *testing.T) {
 	}
 	batch = append(batch, good, object{"name": "last", "role": "r", "import_sha256": token.Sum("last-token-0123456789").Hex()})
 	data := m.write("import", object{"batch_input": batch})
-	wantSome(t, "the import", data, object{"imported": 3, "failed": len(bad)})
+	wantValues(t, "the import", data, object{"imported": 3, "failed": len(bad)})
 	results := list(t, data["batch_results"])
 	for i, b := range bad {
 		wantSaid(t, toJSON(b.item), text(t, aMap(t, results[i+1])["error"]), b.word)
@@ -677,7 +677,7 @@ func TestNulls(t *testing.T) {
 			t.Errorf("nulls in a write changed %s", path)
 		}
 	}
-	wantSome(t, "after a write of nulls", m.read("roles/r"), object{"overlap_period": 3600, "scopes": []any{"read", "write"}})
+	wantValues(t, "after a write of nulls", m.read("roles/r"), object{"overlap_period": 3600, "scopes": []any{"read", "write"}})
 	m.refused(badStatus, logical.UpdateOperation, "verify", object{"api_key": nil}, "api_key")
 	m.refused(badStatus, logical.UpdateOperation, "import", object{"batch_input": nil}, "batch_input")
 	m.refused(badStatus, logical.UpdateOperation, "revoke/acme", object{"version": nil, "all": nil}, "version")

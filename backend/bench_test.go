@@ -45,7 +45,7 @@ func openBench(tb testing.TB, memory *storetest.Memory, c *clock.Manual) *bench 
 		Logger: hclog.NewNullLogger(), StorageView: storage, BackendUUID: "uuid", Config: map[string]string{},
 		System: &logical.StaticSystemView{DefaultLeaseTTLVal: 24 * time.Hour, MaxLeaseTTLVal: 768 * time.Hour, PluginEnvironment: &logical.PluginEnvironment{}},
 	}, c, rand.Reader)
-	noErr(tb, err)
+	stopOn(tb, err)
 	tb.Cleanup(func() { b.Cleanup(context.WithoutCancel(tb.Context())) })
 	if err := b.Initialize(tb.Context(), &logical.InitializationRequest{Storage: storage}); err != nil {
 		tb.Fatalf("initialize: %v", err)
@@ -101,7 +101,7 @@ func (m *bench) read(path string) map[string]any {
 // tell records outstanding events, and delivers them.
 func (m *bench) tell() {
 	m.tb.Helper()
-	noErr(m.tb, m.opened().tellOnce(m.tb.Context()))
+	stopOn(m.tb, m.opened().tellOnce(m.tb.Context()))
 }
 
 // verify verifies a key, which must be valid.
@@ -321,7 +321,7 @@ func (m *bench) rotatesNext(name string) bool {
 		m.tb.Fatalf("key %s does not rotate", name)
 	}
 	at, err := time.Parse(time.RFC3339Nano, next)
-	noErr(m.tb, err)
+	stopOn(m.tb, err)
 	return at.Sub(m.clock.Now()) < time.Minute
 }
 

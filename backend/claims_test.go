@@ -115,7 +115,7 @@ func (m *mount) claimHook(b *inbox, fields object) {
 	m.write("webhooks/claims", join2(data, fields))
 }
 
-// claimMount is acmeMount with a webhook that has delivered the claim of version 1.
+// claimMount is mountWithAcme with a webhook that has delivered the claim of version 1.
 func claimMount(t *testing.T, role object) (m *mount, b *inbox, v1 string) {
 	t.Helper()
 	m, b = newMount(t), newInbox(t)
@@ -199,7 +199,7 @@ func (m *mount) passDelivering(d time.Duration) {
 func TestKeysThatAreNotKeptRotateByClaims(t *testing.T) {
 	t.Parallel()
 	m, b, v1 := claimMount(t, unkept())
-	wantSome(t, "the claim of version 1", m.write("claim", object{"code": b.code(t, 1)}), object{fieldAPIKey: v1})
+	wantValues(t, "the claim of version 1", m.write("claim", object{"code": b.code(t, 1)}), object{fieldAPIKey: v1})
 	m.passDelivering(61 * time.Minute)
 	code := b.code(t, 2)
 	m.delivered()
@@ -211,7 +211,7 @@ func TestKeysThatAreNotKeptRotateByClaims(t *testing.T) {
 	claimed := m.write("claim", object{"code": code})
 	v2 := text(t, claimed[fieldAPIKey])
 	m.wantCodes("VALID VALID", v1, v2)
-	wantSome(t, "the claim", claimed, object{fieldName: "acme", fieldVersion: 2})
+	wantValues(t, "the claim", claimed, object{fieldName: "acme", fieldVersion: 2})
 	m.wantNothingKept("after the redemption")
 	m.refused(badStatus, logical.UpdateOperation, "claim", object{"code": "claim_1_x"}, "code is not a claim")
 	m.answers(badStatus, logical.UpdateOperation, "claim", object{"code": code})
@@ -222,9 +222,9 @@ func TestKeysThatAreNotKeptRotateByClaims(t *testing.T) {
 	}
 	// A rotation by hand answers the key, and there is a claim for it as well.
 	v3 := m.rotate("acme", object{"request_id": "once"})
-	wantSome(t, "a replay", m.write("rotate/acme", object{"request_id": "once"}), object{fieldAPIKey: nil})
+	wantValues(t, "a replay", m.write("rotate/acme", object{"request_id": "once"}), object{fieldAPIKey: nil})
 	m.tell()
-	wantSome(t, "the claim of version 3", m.write("claim", object{"code": b.code(t, 3)}), object{fieldAPIKey: v3})
+	wantValues(t, "the claim of version 3", m.write("claim", object{"code": b.code(t, 3)}), object{fieldAPIKey: v3})
 	m.delivered()
 	m.wantNothingKept("in the end")
 }
@@ -266,7 +266,7 @@ func TestAReceiverThatIsBackGetsItsCodeSoon(t *testing.T) {
 	b.code(t, 2)
 	undelivered := func(hook any) {
 		t.Helper()
-		wantSome(t, "identify", m.write("identify", object{"name": "acme"}), object{"claim_webhook": hook})
+		wantValues(t, "identify", m.write("identify", object{"name": "acme"}), object{"claim_webhook": hook})
 	}
 	eventually(t, "the failure", func() bool { return m.read("webhooks/claims")["failing_since"] != nil })
 	undelivered("claims")
@@ -281,7 +281,7 @@ func TestAReceiverThatIsBackGetsItsCodeSoon(t *testing.T) {
 	undelivered(nil)
 	posts := b.posts()
 	code := text(t, posts[len(posts)-1].data["claim_code"])
-	wantSome(t, "the code that came at last", m.write("claim", object{"code": code}), object{fieldAPIKey: v2})
+	wantValues(t, "the code that came at last", m.write("claim", object{"code": code}), object{fieldAPIKey: v2})
 }
 
 // TestASecretOfAWebhookMayEndWithALineBreak checks that white space around a secret is ignored.
@@ -292,7 +292,7 @@ func TestASecretOfAWebhookMayEndWithALineBreak(t *testing.T) {
 	m.claimHook(b, object{"secret": " " + secret + "\r\n"})
 	m.write("webhooks/claims/test", nil)
 	receiver, err := standardwebhooks.NewWebhook(secret)
-	noErr(t, err)
+	stopOn(t, err)
 	if got := b.posts()[0]; receiver.VerifyIgnoringTimestamp(got.body, got.header) != nil {
 		t.Error("the message is not signed with the secret")
 	}
@@ -423,7 +423,7 @@ func TestAPromotionOfWhatNobodyCanClaimWarns(t *testing.T) {
 			m.write("webhooks/other", object{"url": b.URL, "allow_private": true})
 			m.remove("webhooks/claims")
 			a := m.answers(http.StatusOK, logical.UpdateOperation, "promote/acme", nil)
-			wantSome(t, "promote", a.data, object{fieldVersion: 2})
+			wantValues(t, "promote", a.data, object{fieldVersion: 2})
 			if warned := strings.Contains(strings.Join(a.warnings, "\n"), "no client can claim"); warned == kept {
 				t.Errorf("warned %t: %q", warned, a.warnings)
 			}
@@ -598,7 +598,7 @@ func TestACodeOfADisabledKeyIsGoodWithAWarning(t *testing.T) {
 	m, b, v1 := claimMount(t, nil)
 	m.patch("keys/acme", object{"enabled": false})
 	for what, a := range map[string]*answer{"a code": m.claimed(b.code(t, 1)), "static-creds": m.request(logical.ReadOperation, "static-creds/acme", nil)} {
-		wantSome(t, what, a.data, object{fieldAPIKey: v1})
+		wantValues(t, what, a.data, object{fieldAPIKey: v1})
 		m.wantWarning(a, "disabled")
 	}
 }
@@ -624,7 +624,7 @@ func TestACodeLivesForTheOverlapThatBeganWithIt(t *testing.T) {
 	m.tell()
 	m.delivered()
 	posts := b.posts()
-	wantSome(t, "the last code", posts[len(posts)-1].data, object{"version": 1, "claim_expires": clock.Stamp(epoch.Add(time.Hour))})
+	wantValues(t, "the last code", posts[len(posts)-1].data, object{"version": 1, "claim_expires": clock.Stamp(epoch.Add(time.Hour))})
 }
 
 // TestALeapOfTheClockTakesNoClaimAlong checks that the only copy of a key is not removed
@@ -642,7 +642,7 @@ func TestALeapOfTheClockTakesNoClaimAlong(t *testing.T) {
 			code := b.code(t, 2)
 			m.delivered()
 			m.clock.Jump(26 * time.Hour)
-			noErr(t, tick(m))
+			stopOn(t, tick(m))
 			m.clock.Jump(-26 * time.Hour)
 			m.wantCodes("VALID", text(t, m.write("claim", object{"code": code})[fieldAPIKey]))
 		})

@@ -36,7 +36,7 @@ func TestAClockThatIsAheadForAMomentEndsNoOverlap(t *testing.T) {
 		for _, ticks := range []int{0, 2} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				m, v1 := acmeMount(t, object{"overlap_period": "24h"})
+				m, v1 := mountWithAcme(t, object{"overlap_period": "24h"})
 				m.wantCodes("VALID", v1)
 				m.tell()
 				v2 := m.rotate("acme", nil)
@@ -44,7 +44,7 @@ func TestAClockThatIsAheadForAMomentEndsNoOverlap(t *testing.T) {
 				m.tell()
 				m.clock.Jump(jump)
 				for range ticks {
-					noErr(t, m.engineNow().tick(t.Context()))
+					stopOn(t, m.engineNow().tick(t.Context()))
 				}
 				happens(m, v1, v2, code)
 				m.tell()
@@ -52,7 +52,7 @@ func TestAClockThatIsAheadForAMomentEndsNoOverlap(t *testing.T) {
 				m.wantCodes("VALID VALID", v1, v2)
 				for range 4 {
 					m.clock.Advance(time.Minute)
-					noErr(t, m.engineNow().tick(t.Context()))
+					stopOn(t, m.engineNow().tick(t.Context()))
 					m.tell()
 				}
 				if late := toJSON(m.read("history/acme")); strings.Contains(late, "ended_version_use") {
@@ -81,7 +81,7 @@ func TestAnAlarmOutlastsASleepOfTheMachine(t *testing.T) {
 		{"24h", 48 * time.Hour, []int{0, 0, 0, 1, 1}},
 		{"30m", 50 * time.Minute, []int{0, 1, 1}},
 	} {
-		m, v1 := acmeMount(t, object{"overlap_period": tt.overlap})
+		m, v1 := mountWithAcme(t, object{"overlap_period": tt.overlap})
 		m.rotate("acme", nil)
 		m.tell()
 		m.clock.Jump(tt.asleep)
@@ -92,7 +92,7 @@ func TestAnAlarmOutlastsASleepOfTheMachine(t *testing.T) {
 				t.Errorf("%d minutes after a sleep of %s the history has %d alarms, want %d", minute, tt.asleep, got, want)
 			}
 			m.clock.Advance(time.Minute)
-			noErr(t, m.engineNow().tick(t.Context()))
+			stopOn(t, m.engineNow().tick(t.Context()))
 		}
 	}
 }
@@ -102,7 +102,7 @@ func TestAnAlarmOutlastsASleepOfTheMachine(t *testing.T) {
 func TestAClockThatIsBehindForAMomentForgetsNoThief(t *testing.T) {
 	t.Parallel()
 	const jump = 48 * time.Hour
-	m, leaked := acmeMount(t, nil)
+	m, leaked := mountWithAcme(t, nil)
 	m.write("incidents/i", object{"tokens": []any{leaked}, "mode": "replace", "quiet_period": "1h"})
 	m.pass(2 * time.Hour)
 	m.wantCodes("COMPROMISED", leaked)
@@ -124,24 +124,22 @@ func TestTimesOfAWrongClockDoNotStay(t *testing.T) {
 	t.Parallel()
 	const jump = 400 * 24 * time.Hour
 	for _, stored := range []bool{false, true} {
-		m, leaked := acmeMount(t, object{"scopes": "a:*"})
+		m, leaked := mountWithAcme(t, object{"scopes": "a:*"})
 		m.write("incidents/i", object{"tokens": []any{leaked}, "mode": "replace", "quiet_period": "1h"})
 		token := text(t, m.read("static-creds/acme")[fieldAPIKey])
 		ask := func() {
 			t.Helper()
-			wantSome(t, "verify", m.verdict(token, object{"scopes": "b:read"}), object{"code": "INSUFFICIENT_SCOPE"})
+			wantValues(t, "verify", m.verdict(token, object{"scopes": "b:read"}), object{"code": "INSUFFICIENT_SCOPE"})
 		}
 		m.clock.Jump(jump)
 		m.wantCodes("COMPROMISED VALID", leaked, token)
 		ask()
 		if stored {
-			noErr(t, m.engineNow().incidents.Sweep(t.Context()))
+			stopOn(t, m.engineNow().incidents.Sweep(t.Context()))
 		}
 		m.clock.Jump(-jump)
 		m.pass(2 * time.Minute)
-		if got := m.refusedClients(); got != "" {
-			t.Errorf("after the clock was set back, refused is %s", got)
-		}
+		wantEqual(t, "after the clock was set back, refused", m.refusedClients(), "")
 		if ask(); !strings.HasPrefix(m.refusedClients(), "acme INSUFFICIENT_SCOPE") {
 			t.Errorf("a client that is refused again is not listed: %q", m.refusedClients())
 		}

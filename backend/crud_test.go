@@ -64,8 +64,7 @@ var roleFacts = []string{"name", "scan_pattern", "disabled_by", "disabled_time",
 
 func TestRolesReadBackWhatWasWritten(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.wantFields("roles/r", roleDefaults(), roleFacts...)
 	values := roleValues()
 	m.role(values)
@@ -78,17 +77,14 @@ func TestRolesReadBackWhatWasWritten(t *testing.T) {
 	m = m.reopen()
 	m.wantFields("roles/r", want, roleFacts...)
 
-	if len(roleSchema) != len(roleDefaults()) {
-		t.Errorf("a role has %d fields and %d are tested", len(roleSchema), len(roleDefaults()))
-	}
+	wantEqual(t, "fields of a role, beside those tested", len(roleSchema), len(roleDefaults()))
 }
 
 // TestEachRoleFieldAlone writes one field at a time, by create, update and PATCH, and
 // resets it by null.
 func TestEachRoleFieldAlone(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	values := roleValues()
 	values["rotation_schedule"], values["overlap_scopes"] = "30 4 * * 1", []any{}
 	for name, value := range values {
@@ -114,8 +110,7 @@ func TestEachRoleFieldAlone(t *testing.T) {
 
 func TestRolesTakeWhatTheCLISends(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": "b,a", "reminders": "10, 20", "custom_metadata": []any{"x=1", "y=a=b"}, "rotation_period": "168h", "bound_cidrs": "10.0.0.0/8,::1", "retrievable": "true", "max_versions": "20", "overlap_period": "6h"})
+	m := mountWithRole(t, object{"scopes": "b,a", "reminders": "10, 20", "custom_metadata": []any{"x=1", "y=a=b"}, "rotation_period": "168h", "bound_cidrs": "10.0.0.0/8,::1", "retrievable": "true", "max_versions": "20", "overlap_period": "6h"})
 	want := roleDefaults()
 	maps.Copy(want, object{"scopes": []any{"b", "a"}, "reminders": []any{10, 20}, "custom_metadata": object{"x": "1", "y": "a=b"}, "rotation_period": 604800, "bound_cidrs": []any{"10.0.0.0/8", "::1"}, "max_versions": 20, "overlap_period": 21600, "notify_before": 60480})
 	m.wantFields("roles/r", want, roleFacts...)
@@ -126,9 +121,8 @@ func TestRolesTakeWhatTheCLISends(t *testing.T) {
 
 func TestRolesAreReadWithTheirNameAndScanPattern(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"prefix": "tm_live", "secret_length": 40})
-	wantSome(t, "role", m.read("roles/r"), object{"name": "r", "scan_pattern": token.ScanPattern(token.Format{Prefix: "tm_live", SecretLength: 40})})
+	m := mountWithRole(t, object{"prefix": "tm_live", "secret_length": 40})
+	wantValues(t, "role", m.read("roles/r"), object{"name": "r", "scan_pattern": token.ScanPattern(token.Format{Prefix: "tm_live", SecretLength: 40})})
 	made := m.key("acme", nil)
 	if !strings.HasPrefix(made, "tm_live_") || len(made) != len("tm_live_")+12+1+40+6 {
 		t.Error("the token does not have the form that the role asks for")
@@ -137,10 +131,9 @@ func TestRolesAreReadWithTheirNameAndScanPattern(t *testing.T) {
 
 func TestRotationPeriodGivesWayToAScheduleByNull(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"rotation_period": "168h"})
+	m := mountWithRole(t, object{"rotation_period": "168h"})
 	m.patch("roles/r", object{"rotation_schedule": "0 4 * * 1", "rotation_window": "2h", "rotation_period": nil})
-	wantSome(t, "role", m.read("roles/r"), object{"rotation_period": 0, "rotation_schedule": "0 4 * * 1", "rotation_window": 7200})
+	wantValues(t, "role", m.read("roles/r"), object{"rotation_period": 0, "rotation_schedule": "0 4 * * 1", "rotation_window": 7200})
 	m.write("roles/r", object{"rotation_schedule": "", "rotation_window": 0, "rotation_period": "168h"})
 }
 
@@ -169,8 +162,7 @@ func TestConfig(t *testing.T) {
 
 func TestKeysReadBackWhatWasWritten(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": []any{"a", "b", "c/*"}, "rotation_period": "168h"})
+	m := mountWithRole(t, object{"scopes": []any{"a", "b", "c/*"}, "rotation_period": "168h"})
 	made := m.write("keys/acme", object{"role": "r"})
 	fresh := object{
 		"key_id": made["key_id"], "name": "acme", "role": "r", "enabled": true, "ended": false, "imported": false, "scopes": []any{"a", "b", "c/*"}, "bound_cidrs": []any{},
@@ -178,7 +170,7 @@ func TestKeysReadBackWhatWasWritten(t *testing.T) {
 		"next_vault_rotation": "2026-01-12T00:00:00Z", "created_by": "token-tester", "created_by_id": "entity-1",
 	}
 	m.wantFields("keys/acme", fresh, "versions", "state")
-	wantSome(t, "create", made, object{"version": 1, "state": "active", "overlap_ends": nil})
+	wantValues(t, "create", made, object{"version": 1, "state": "active", "overlap_ends": nil})
 	values := object{"scopes": []any{"c/d", "a"}, "bound_cidrs": []any{"192.0.2.0/24", "::1"}, "custom_metadata": object{"owner": "x"}, "enabled": false}
 	m.write("keys/full", join2(values, object{"role": "r"}))
 	m.write("keys/acme", values)
@@ -223,7 +215,7 @@ func join2(a, b object) object {
 
 func TestUpdatesOfAKeyNeverShowIt(t *testing.T) {
 	t.Parallel()
-	m, secret := acmeMount(t, nil)
+	m, secret := mountWithAcme(t, nil)
 	for _, a := range []*answer{
 		m.request(logical.UpdateOperation, "keys/acme", object{"role": "r"}), m.request(logical.PatchOperation, "keys/acme", object{"enabled": true}),
 		m.request(logical.ReadOperation, "keys/acme", nil), m.request(logical.ReadOperation, "history/acme", nil), m.request(logical.DeleteOperation, "keys/acme", nil),
@@ -236,7 +228,7 @@ func TestUpdatesOfAKeyNeverShowIt(t *testing.T) {
 
 func TestVersionsInAKeysRead(t *testing.T) {
 	t.Parallel()
-	m, v1 := acmeMount(t, object{"overlap_period": "1h", "rollback_window": "2h", "version_ttl": "720h"})
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h", "rollback_window": "2h", "version_ttl": "720h"})
 	m.code(v1)
 	m.clock.Advance(time.Minute)
 	m.rotate("acme", object{"reason": "why not"})
@@ -257,9 +249,9 @@ func TestVersionsInAKeysRead(t *testing.T) {
 	for i, v := range want {
 		check(i, v)
 	}
-	wantSome(t, "the fingerprint", versions(t, m.read("keys/acme"))[2], object{"fingerprint": token.Sum(v1).Fingerprint()})
+	wantValues(t, "the fingerprint", versions(t, m.read("keys/acme"))[2], object{"fingerprint": token.Sum(v1).Fingerprint()})
 	m.clock.Advance(2 * time.Hour) // the overlap is over, but nothing has recorded that
-	wantSome(t, "a version past its overlap", versions(t, m.read("keys/acme"))[2], object{"state": "retired", "ended_time": "2026-01-05T01:01:00Z"})
+	wantValues(t, "a version past its overlap", versions(t, m.read("keys/acme"))[2], object{"state": "retired", "ended_time": "2026-01-05T01:01:00Z"})
 	m.sweep()
 	want[2]["state"], want[2]["ended_time"], want[2]["restorable_until"], want[2]["reason"] = "retired", "2026-01-05T01:01:00Z", "2026-01-05T03:01:00Z", "overlap over"
 	check(2, want[2])
@@ -267,7 +259,7 @@ func TestVersionsInAKeysRead(t *testing.T) {
 
 func TestHistoryTellsWhoWhenAndWhy(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"overlap_period": "1h"})
+	m, _ := mountWithAcme(t, object{"overlap_period": "1h"})
 	m.display = "token-alice"
 	m.clock.Advance(time.Minute)
 	m.rotate("acme", object{"reason": "a laptop was lost"})
@@ -300,8 +292,7 @@ func TestHistoryTellsWhoWhenAndWhy(t *testing.T) {
 
 func TestDeletingAKeyLeavesNothingButEvidence(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "rotation_period": "168h"})
+	m := mountWithRole(t, object{"overlap_period": "1h", "rotation_period": "168h"})
 	m.write("config", object{"evidence_retention": 0}) // otherwise evidence would stay
 	before := m.snapshot()
 	v1 := m.key("acme", nil)
@@ -334,7 +325,7 @@ func TestDeletingAKeyLeavesNothingButEvidence(t *testing.T) {
 
 func TestACompromisedVersionOutlivesItsKey(t *testing.T) {
 	t.Parallel()
-	m, v1 := acmeMount(t, object{"overlap_period": "1h"})
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h"})
 	v2 := m.rotate("acme", nil)
 	m.write("keys/brought", object{"role": "r", "import_key": "legacy-token-0123456789"})
 	m.write("revoke/acme", object{"version": 1, "compromised": true})
@@ -359,20 +350,16 @@ func TestACompromisedVersionOutlivesItsKey(t *testing.T) {
 
 func TestARoleWithKeysIsNotDeleted(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.read("creds/r")
 	m.refused(badStatus, logical.DeleteOperation, "roles/r", nil, "1 key")
-	for i := range 3 {
-		m.key(fmt.Sprintf("k%d", i), nil)
-	}
+	m.numberedKeys(3)
 	m.refused(badStatus, logical.DeleteOperation, "roles/r", nil, "4 keys", "LIST keys", "role=r", "creds/r")
 }
 
 func TestListsComeInPages(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.write("roles/other", nil)
 	var names []string
 	for i := range 25 {
@@ -396,23 +383,20 @@ func TestListsComeInPages(t *testing.T) {
 			}
 		}
 	}
-	if got := m.list("roles/", object{"after": "other"}); !slices.Equal(got, []string{"r"}) {
-		t.Errorf("LIST roles is %v", got)
-	}
+	wantEqual(t, "LIST roles", m.list("roles/", object{"after": "other"}), []string{"r"})
 }
 
 // TestImportsMayHaveAnySigns imports a token with signs, and one by its digest in upper case.
 func TestImportsMayHaveAnySigns(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	legacy, hashed := "sk_legacy_0123456789!#%", m.secret("legacy/with+signs=0123456789")
 	m.key("plain", object{"import_key": legacy})
 	a := m.write("keys/hashed", object{"role": "r", "import_sha256": strings.ToUpper(token.Sum(hashed).Hex())})
-	wantSome(t, "an import", a, object{"api_key": nil, "version": 1})
+	wantValues(t, "an import", a, object{"api_key": nil, "version": 1})
 	m.wantCodes("VALID VALID MALFORMED NOT_FOUND", legacy, hashed, "short", legacy+"x")
-	wantSome(t, "static-creds", m.read("static-creds/plain"), object{"api_key": legacy})
-	wantSome(t, "an imported key", m.read("keys/hashed"), object{"imported": true})
+	wantValues(t, "static-creds", m.read("static-creds/plain"), object{"api_key": legacy})
+	wantValues(t, "an imported key", m.read("keys/hashed"), object{"imported": true})
 }
 
 // TestAnImportCanBeRepeatedForEver checks that an import can be repeated even if the key no
@@ -430,7 +414,7 @@ func TestAnImportCanBeRepeatedForEver(t *testing.T) {
 		key["custom_metadata"] = object{"n": "2"}
 		m.write("keys/a", key)
 		batch := m.write("import", object{"batch_input": []any{object{"name": "a", "role": "r", "import_key": "legacy-token-0123456789"}}})
-		wantSome(t, "repeating the import", batch, object{"imported": 1})
+		wantValues(t, "repeating the import", batch, object{"imported": 1})
 		m = m.reopen()
 	}
 	m.refused(http.StatusBadRequest, logical.UpdateOperation, "keys/a", object{"role": "r", "import_key": "another-token-0123456789"}, "not made with this token")
@@ -440,13 +424,12 @@ func TestAnImportCanBeRepeatedForEver(t *testing.T) {
 
 func TestHistoryTellsPeopleApart(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.display, m.entity, m.accessor = "oidc", "entity-ann", "accessor-ann"
 	m.key("acme", nil)
 	m.entity = "entity-bob"
 	m.write("roles/r/rotate", nil)
-	noErr(t, m.opened().bulk.Run(t.Context()))
+	stopOn(t, m.opened().bulk.Run(t.Context()))
 	m.entity, m.accessor = "", "accessor-ci"
 	m.patch("keys/acme", object{"enabled": false})
 	m = m.reopen()

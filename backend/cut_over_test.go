@@ -32,17 +32,16 @@ func TestARequestForNoOverlapLeavesTheNewVersionAlone(t *testing.T) {
 	for name, key := range map[string]object{"made here": nil, "imported": {fieldRole: "r", fieldImportKey: "elsewhere-0123456789"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(object{"overlap_period": "24h"})
+			m := mountWithRole(t, object{"overlap_period": "24h"})
 			tokens := threeAccepted(m, key)
 			m.role(object{"overlap_period": "24h", "max_accepted_versions": 2})
 			ask := object{"overlap_period": "0", "request_id": "leak-7"}
 			a := m.write("rotate/acme", ask)
-			wantSome(t, "rotate", a, object{"retired": []any{1, 2, 3}, "overlap_ends": nil})
+			wantValues(t, "rotate", a, object{"retired": []any{1, 2, 3}, "overlap_ends": nil})
 			m.wantCodes("RETIRED RETIRED RETIRED VALID", append(tokens, text(t, a["api_key"]))...)
 			m = m.reopen()
 			m.write("extend/acme", object{"version": 2, "overlap_period": "1h"})
-			wantSome(t, "repeated", m.write("rotate/acme", ask), object{"retired": a["retired"], "version": a["version"]})
+			wantValues(t, "repeated", m.write("rotate/acme", ask), object{"retired": a["retired"], "version": a["version"]})
 			m.wantStates("acme", "retired retiring retired active")
 		})
 	}
@@ -53,8 +52,7 @@ func TestARequestForNoOverlapLeavesTheNewVersionAlone(t *testing.T) {
 func TestARolesOwnZeroEndsTheFormerVersionAlone(t *testing.T) {
 	t.Parallel()
 	for _, scheduled := range []bool{false, true} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "24h"})
+		m := mountWithRole(t, object{"overlap_period": "24h"})
 		tokens := threeAccepted(m, nil)
 		m.role(object{"overlap_period": 0, "refresh_interval": 60, "rotation_period": "2h"})
 		if scheduled {
@@ -78,10 +76,10 @@ func TestNoOverlapAfterADelay(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m, v1 := acmeMount(t, object{"overlap_period": "24h"})
+			m, v1 := mountWithAcme(t, object{"overlap_period": "24h"})
 			m.rotate("acme", nil)
 			a := m.write("rotate/acme", object{"overlap_period": 0, "activation_delay": "30m"})
-			wantSome(t, "rotate", a, object{"retired": nil, "state": "pending"})
+			wantValues(t, "rotate", a, object{"retired": nil, "state": "pending"})
 			m.wantCodes("VALID", v1)
 			m = m.reopen()
 			promote(m)
@@ -95,8 +93,7 @@ func TestNoOverlapAfterADelay(t *testing.T) {
 // for a whole role.
 func TestNoOverlapEndsAPendingVersionToo(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "24h", "activation_delay": "30m"})
+	m := mountWithRole(t, object{"overlap_period": "24h", "activation_delay": "30m"})
 	old := []string{m.key("acme", nil), m.rotate("acme", nil), m.key("globex", nil), m.rotate("globex", nil)}
 	m.wantCodes("VALID VALID VALID VALID", old...)
 	m.refused(badStatus, logical.UpdateOperation, "rotate/acme", nil, "pending", "promote")
@@ -105,7 +102,7 @@ func TestNoOverlapEndsAPendingVersionToo(t *testing.T) {
 	answer := m.request(logical.UpdateOperation, "rotate/acme", object{"overlap_period": 0})
 	m.wantWarning(answer, "version 1 is refused from now on")
 	a := answer.data
-	wantSome(t, "rotate", a, object{"retired": []any{1, 2}, "state": "active", "version": 3})
+	wantValues(t, "rotate", a, object{"retired": []any{1, 2}, "state": "active", "version": 3})
 	m.wantCodes("RETIRED RETIRED VALID", old[0], old[1], text(t, a["api_key"]))
 	if v := versions(t, m.read("keys/acme"))[1]; v["promote_time"] != nil || !strings.Contains(text(t, v["reason"]), "version 3") {
 		t.Errorf("the version that was pending reads %v", v)
@@ -114,7 +111,7 @@ func TestNoOverlapEndsAPendingVersionToo(t *testing.T) {
 	m.remove("keys/acme")
 	m.wantWarning(m.request(logical.UpdateOperation, "roles/r/rotate", object{"overlap_period": 0}), "the former versions are refused from now on")
 	m.tick()
-	wantSome(t, "the rotation of the role", m.read("roles/r/rotate"), object{"rotated": 1, "retired": 2, "failed": 0})
+	wantValues(t, "the rotation of the role", m.read("roles/r/rotate"), object{"rotated": 1, "retired": 2, "failed": 0})
 	m.wantCodes("RETIRED RETIRED", old[2:]...)
 	m.wantStates("globex", "retired retired active")
 	m.pass(time.Hour)
@@ -125,14 +122,13 @@ func TestNoOverlapEndsAPendingVersionToo(t *testing.T) {
 // versions of a leased key.
 func TestALeasedKeyIsRotatedWithoutOverlap(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "2h"})
+	m := mountWithRole(t, object{"overlap_period": "2h"})
 	v1, id, _ := m.leased(m.request(logical.ReadOperation, "creds/r", nil))
 	v2, _, _ := m.leased(m.request(logical.UpdateOperation, "rotate-leased/"+id, nil))
 	m.wantCodes("VALID VALID", v1, v2)
 	a := m.request(logical.UpdateOperation, "rotate-leased/"+id, object{"overlap_period": 0})
 	v3, _, _ := m.leased(a)
-	wantSome(t, "rotate-leased", a.data, object{"retired": []any{1, 2}})
+	wantValues(t, "rotate-leased", a.data, object{"retired": []any{1, 2}})
 	m.wantCodes("RETIRED RETIRED VALID", v1, v2, v3)
 }
 
@@ -141,8 +137,7 @@ func TestALeasedKeyIsRotatedWithoutOverlap(t *testing.T) {
 // exactly. It names keys that it could not rotate and that still accept an older version.
 func TestARoleIsRotatedWithoutOverlap(t *testing.T) {
 	t.Parallel()
-	base := newMount(t)
-	base.role(object{"overlap_period": "24h"})
+	base := mountWithRole(t, object{"overlap_period": "24h"})
 	const keys = 12
 	for i := range keys {
 		base.key(fmt.Sprintf("k%02d", i), nil)
@@ -163,13 +158,13 @@ func TestARoleIsRotatedWithoutOverlap(t *testing.T) {
 		faulty.Heal()
 		m = m.reopen()
 		m.still()
-		noErr(t, m.engineNow().bulk.Run(t.Context()))
+		stopOn(t, m.engineNow().bulk.Run(t.Context()))
 		for i := range keys {
 			m.wantStates(fmt.Sprintf("k%02d", i), "retired retired active")
 		}
 		job := m.read("roles/r/rotate")
-		wantSome(t, fmt.Sprint("cut off at ", at), job, object{"rotated": keys, "retired": 2 * keys, "failed": 1})
-		wantSome(t, "its failure", aMap(t, list(t, job["failures"])[0]), object{"key": "dormant"})
+		wantValues(t, fmt.Sprint("cut off at ", at), job, object{"rotated": keys, "retired": 2 * keys, "failed": 1})
+		wantValues(t, "its failure", aMap(t, list(t, job["failures"])[0]), object{"key": "dormant"})
 	}
 }
 
@@ -177,8 +172,7 @@ func TestARoleIsRotatedWithoutOverlap(t *testing.T) {
 // alone.
 func TestARoleIsMovedInWaves(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.write("roles/other", nil)
 	m.write("keys/stranger", object{fieldRole: "other"})
 	for _, name := range []string{"a", "b", "c"} {
@@ -189,7 +183,7 @@ func TestARoleIsMovedInWaves(t *testing.T) {
 	}
 	m.write("roles/r/rotate", object{"keys": "a,b,a"})
 	m.tick()
-	wantSome(t, "the job", m.read("roles/r/rotate"), object{"rotated": 2, "percent": 100})
+	wantValues(t, "the job", m.read("roles/r/rotate"), object{"rotated": 2, "percent": 100})
 	for name, want := range map[string]string{"a": "retiring active", "b": "retiring active", "c": "active"} {
 		m.wantStates(name, want)
 	}

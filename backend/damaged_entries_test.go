@@ -14,7 +14,7 @@ import (
 // version although the stored API key of the pending one, which takes over, is damaged.
 func TestALeakedVersionEndsEvenIfTheNextCannotBeShown(t *testing.T) {
 	t.Parallel()
-	m, leaked := acmeMount(t, object{"activation_delay": "1h"})
+	m, leaked := mountWithAcme(t, object{"activation_delay": "1h"})
 	next := m.rotate("acme", nil)
 	m.editStored("key/"+m.keyID("acme"), func(k object) {
 		aMap(t, list(t, k["versions"])[1])["sealed"] = []byte("this is no API key that was encrypted here")
@@ -23,7 +23,7 @@ func TestALeakedVersionEndsEvenIfTheNextCannotBeShown(t *testing.T) {
 		m = m.reopen()
 		m.requestID = "leak"
 		a := m.answers(http.StatusOK, logical.UpdateOperation, "revoke/acme", object{fieldVersion: 1, fieldCompromised: true, fieldRotate: true})
-		wantSome(t, "revoke", a.data, object{fieldVersion: 2, fieldAPIKey: nil})
+		wantValues(t, "revoke", a.data, object{fieldVersion: 2, fieldAPIKey: nil})
 		m.wantWarning(a, "version 2 is active now, but its API key cannot be shown")
 	}
 	m.wantCodes("COMPROMISED VALID", leaked, next)
@@ -33,15 +33,14 @@ func TestALeakedVersionEndsEvenIfTheNextCannotBeShown(t *testing.T) {
 // even if the record of their uses cannot be read.
 func TestADamagedPageOfUseHoldsNoTransitionUp(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "10m", "rotation_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "10m", "rotation_period": "1h"})
 	m.wantCodes("VALID", m.key("acme", nil))
 	m.flush()
 	for _, page := range m.memory.Paths("usage/") {
-		m.putRaw(page, "{")
+		m.put(page, []byte("{"))
 	}
 	m = m.reopen()
-	wantSome(t, "the inventory", m.inventoryOf(object{"use": true})["acme"], object{"last_used_time": nil, "use_unread": true})
+	wantValues(t, "the inventory", m.inventoryOf(object{"use": true})["acme"], object{"last_used_time": nil, "use_unread": true})
 	m.pass(3 * time.Hour)
 	m.wantStates("acme", "retired retired retiring active") // three rotations, the last just now
 }

@@ -25,9 +25,9 @@ import (
 func TestDocsStateTheLimitsOfTheCode(t *testing.T) {
 	t.Parallel()
 	id, err := token.NewID(rand.Reader)
-	noErr(t, err)
+	stopOn(t, err)
 	longest, err := token.New(rand.Reader, token.Format{Prefix: strings.Repeat("a", 32), SecretLength: token.MaxSecretLength}, id)
-	noErr(t, err)
+	stopOn(t, err)
 	imported := len(longest)
 	for token.ImportableForm(strings.Repeat("a", imported+1)) == nil {
 		imported++
@@ -59,7 +59,7 @@ func TestDocsStateTheLimitsOfTheCode(t *testing.T) {
 			keyring.ActorPeriodic, lifecycle.ActorLease, actorVerify, actorAnomaly, actorReport, actorClaim, rotateSelfPattern)},
 	} {
 		page, err := os.ReadFile(filepath.Join("..", "docs", filepath.FromSlash(stated.page)))
-		noErr(t, err)
+		stopOn(t, err)
 		if !strings.Contains(string(page), stated.text) {
 			t.Errorf("docs/%s does not say %q", stated.page, stated.text)
 		}

@@ -74,7 +74,7 @@ func TestAMountGoesBackAndReturns(t *testing.T) {
 		t.Skip("SKIP: -short leaves out what compiles released versions")
 	}
 	page, err := os.ReadFile("../docs/how-to/install-production.md")
-	noErr(t, err)
+	stopOn(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## Downgrade\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	var said []string
@@ -89,7 +89,7 @@ func TestAMountGoesBackAndReturns(t *testing.T) {
 			older := compileOlder(t, commit)
 			state := stateOfToday(t)
 			w := state.open(t, nil)
-			noErr(t, w.initialize())
+			stopOn(t, w.initialize())
 			steps, probes := w.prepareDowngrade()
 			incidents := map[string]any{}
 			for _, id := range w.list("incidents/", nil) {
@@ -247,8 +247,8 @@ func (w *cutWorld) workedOn(older string, steps []olderStep) (*cutWorld, []older
 	}
 	file := filepath.Join(t.TempDir(), "work.json")
 	data, err := json.Marshal(out)
-	noErr(t, err)
-	noErr(t, os.WriteFile(file, data, 0o600))
+	stopOn(t, err)
+	stopOn(t, os.WriteFile(file, data, 0o600))
 	command := exec.CommandContext(t.Context(), older, "-test.run=^TestWork$")
 	command.Env = append(os.Environ(), "OLDER_WORK="+file)
 	if text, err := command.CombinedOutput(); err != nil {
@@ -256,11 +256,11 @@ func (w *cutWorld) workedOn(older string, steps []olderStep) (*cutWorld, []older
 	}
 	back := work{}
 	data, err = os.ReadFile(filepath.Clean(file))
-	noErr(t, err)
-	noErr(t, json.Unmarshal(data, &back))
+	stopOn(t, err)
+	stopOn(t, json.Unmarshal(data, &back))
 	next := back.open(t, nil)
 	maps.Copy(next.secrets, w.secrets)
-	noErr(t, next.initialize())
+	stopOn(t, next.initialize())
 	next.settled()
 	return next, back.Steps
 }
@@ -278,7 +278,7 @@ func compileOlder(t *testing.T, commit string) string {
 		}
 	}
 	here, err := os.Getwd()
-	noErr(t, err)
+	stopOn(t, err)
 	if exec.CommandContext(t.Context(), "git", "cat-file", "-e", commit+":backend").Run() != nil {
 		t.Skipf("SKIP: this checkout does not have the commit %s: fetch the whole history", commit)
 	}
@@ -289,7 +289,7 @@ func compileOlder(t *testing.T, commit string) string {
 		err = errors.Join(err, os.Remove(test))
 	}
 	program, readErr := os.ReadFile("testdata/older/work_test.go")
-	noErr(t, errors.Join(err, readErr, os.WriteFile(filepath.Join(folder, "backend/work_test.go"), program, 0o600)))
+	stopOn(t, errors.Join(err, readErr, os.WriteFile(filepath.Join(folder, "backend/work_test.go"), program, 0o600)))
 	run("go", "test", "-c", "-trimpath", "-vet=off", "-ldflags=-w", "-o", "older.test", "./backend")
 	return filepath.Join(folder, "older.test")
 }

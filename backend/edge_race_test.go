@@ -102,11 +102,10 @@ func raceOnce(t *testing.T, cached bool, moment, stopped string) {
 func TestLookupsBesideRevocations(t *testing.T) {
 	t.Parallel()
 	const keys, readers = 40, 4
-	m := newMount(t)
-	m.role(nil)
-	var ids, secrets []string
+	m := mountWithRole(t, nil)
+	secrets := m.numberedKeys(keys)
+	var ids []string
 	for i := range keys {
-		secrets = append(secrets, m.key(fmt.Sprint("k", i), nil))
 		ids = append(ids, m.keyID(fmt.Sprint("k", i)))
 	}
 	var stop atomic.Bool
@@ -171,7 +170,7 @@ func TestARevocationThatFailedAndTookEffectReachesVerifiers(t *testing.T) {
 			}
 		}
 		follow(late)
-		noErr(t, faulty.Release())
+		stopOn(t, faulty.Release())
 		follow(late + 2*time.Second)
 		if accepts(held.record(id), m.clock.Now(), secret) {
 			t.Errorf("it took effect after %s, and %s later a verifier that follows does not know", late, late+2*time.Second)
@@ -195,7 +194,7 @@ func TestARoleThatFailedAndTookEffectReachesVerifiers(t *testing.T) {
 	m.failsAt(faulty, storetest.Fault{At: 1, Late: true, Only: puts("role/r")}, "roles/r", object{"scopes": "a"})
 	at := m.since(m.sync("", 0, nil))
 	m.clock.Advance(2 * time.Second)
-	noErr(t, faulty.Release())
+	stopOn(t, faulty.Release())
 	told := false
 	for range 10 {
 		m.clock.Advance(time.Second)
@@ -216,8 +215,7 @@ func TestARoleThatFailedAndTookEffectReachesVerifiers(t *testing.T) {
 // verifiers.
 func TestEventsThatAreCopiedAreNotTold(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	m.write("webhooks/w", object{"url": "http://127.0.0.1:1/", "allow_private": true, "enabled": false})
 	m.key("acme", nil)
 	m.tell()
@@ -231,7 +229,7 @@ func TestEventsThatAreCopiedAreNotTold(t *testing.T) {
 
 func TestPromoteWarnsOfVerifiersThatLag(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"activation_delay": "1h", "overlap_period": "1h"})
+	m, _ := mountWithAcme(t, object{"activation_delay": "1h", "overlap_period": "1h"})
 	promote := func() *answer { return m.request(logical.UpdateOperation, "promote/acme", nil) }
 	again := func() {
 		m.clock.Advance(2 * time.Hour)

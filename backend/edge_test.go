@@ -53,8 +53,8 @@ func (f *found) record(id string) *record.Record {
 func into(t tester, data object, v any) {
 	t.Helper()
 	text, err := json.Marshal(data)
-	noErr(t, err)
-	noErr(t, json.Unmarshal(text, v))
+	stopOn(t, err)
+	stopOn(t, json.Unmarshal(text, v))
 }
 
 // sync makes the request as the CLI does, with texts as values.
@@ -141,8 +141,7 @@ func TestSyncTellsEveryChangeOnceItIsAnswered(t *testing.T) {
 
 func TestSyncReadsNoStorage(t *testing.T) {
 	t.Parallel()
-	m, counting := countedMount(t)
-	m.role(nil)
+	m, counting := mountThatCounts(t, nil)
 	m.key("acme", nil)
 	m.sync("", 0, nil)
 	counting.Reset()
@@ -170,8 +169,7 @@ func TestSyncReadsNoStorage(t *testing.T) {
 
 func TestLookupByIDs(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": "a,b", "overlap_period": "1h", "bound_cidrs": "192.0.2.0/24"})
+	m := mountWithRole(t, object{"scopes": "a,b", "overlap_period": "1h", "bound_cidrs": "192.0.2.0/24"})
 	first := m.key("acme", object{"scopes": "a", "custom_metadata": object{"tier": "gold"}})
 	second := m.rotate("acme", nil)
 	m.key("off", object{"enabled": false})
@@ -203,8 +201,7 @@ func TestLookupByIDs(t *testing.T) {
 // a version in each state.
 func TestARecordDecidesAsVerifyDoes(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": "a,b", "overlap_scopes": "a", "overlap_period": "1h", "rollback_window": "2h", "max_accepted_versions": 4})
+	m := mountWithRole(t, object{"scopes": "a,b", "overlap_scopes": "a", "overlap_period": "1h", "rollback_window": "2h", "max_accepted_versions": 4})
 	secrets := []string{m.key("acme", nil)}
 	for range 3 {
 		m.clock.Advance(10 * time.Minute)
@@ -240,8 +237,7 @@ func TestARecordDecidesAsVerifyDoes(t *testing.T) {
 
 func TestImportedDigestsAreToldToThoseWhoPresentThem(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	legacy, other := "legacy-token-0123456789", "another-token-0123456789"
 	unasked := m.lookup(object{"digests": []any{token.Sum(legacy).Hex()}})
 	if !slices.Equal(unasked.Missing, []string{token.Sum(legacy).Hex()}) || !unasked.NoImports {
@@ -281,14 +277,13 @@ func TestImportedDigestsAreToldToThoseWhoPresentThem(t *testing.T) {
 // that were just made. It says nothing about those that are not in memory.
 func TestWhatIsAskedOfMemoryReadsNothing(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.key("made", nil)
 	legacy := "legacy-token-0123456789"
 	m.key("brought", object{fieldImportKey: legacy})
 	nobodys := token.Sum("nobody's token 0000").Hex()
 	stranger, err := token.Parse(m.guess())
-	noErr(t, err)
+	stopOn(t, err)
 	f := m.lookup(object{"in_memory": []any{m.keyID("made"), stranger.KeyID, token.Sum(legacy).Hex(), nobodys}})
 	if len(f.Records) != 2 || f.record(m.keyID("made")) == nil || f.record(m.keyID("brought")).Find(token.Sum(legacy)) == nil {
 		t.Errorf("the keys made a moment ago: %+v", f)
@@ -303,8 +298,7 @@ func TestWhatIsAskedOfMemoryReadsNothing(t *testing.T) {
 // compromised versions of a deleted key, so that they can say that a token has leaked.
 func TestOfADeletedKeyOnlyWhatIsCompromisedIsTold(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	leaked := m.key("leaked", nil)
 	fresh := m.rotate("leaked", nil)
 	m.write("revoke/leaked", object{"version": 1, "compromised": true})
@@ -325,8 +319,7 @@ func TestOfADeletedKeyOnlyWhatIsCompromisedIsTold(t *testing.T) {
 
 func TestLookupOfCachedKeysReadsNothing(t *testing.T) {
 	t.Parallel()
-	m, counting := countedMount(t)
-	m.role(nil)
+	m, counting := mountThatCounts(t, nil)
 	var ids []string
 	for i := range 990 {
 		name := fmt.Sprint("k", i)
@@ -356,7 +349,7 @@ func TestLookupOfCachedKeysReadsNothing(t *testing.T) {
 // as found nor as missing.
 func TestLookupMissesAreLimitedPerCaller(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	m.key("brought", object{fieldImportKey: "legacy-token-0123456789"})
 	acme := m.keyID("acme")
 	m = m.reopen() // nothing is cached
@@ -471,13 +464,13 @@ func TestSyncThatCannotBe(t *testing.T) {
 // every key, whatever their size is and whatever happens between them.
 func TestAFirstFillFindsEveryKeyMadeHere(t *testing.T) {
 	t.Parallel()
-	m, counting := countedMount(t)
+	m, counting := mountThatCounts(t, nil)
 	want := map[string]bool{}
 	for r := range 5 {
 		m.write(fmt.Sprint("roles/role", r), object{"overlap_period": "1h"})
 	}
 	for i := range 700 {
-		role := fmt.Sprint("role", i%3) // two roles have no keys
+		role := fmt.Sprint("role", i%3) // three roles have no keys
 		want[text(t, m.write(fmt.Sprint("keys/k", i), object{"role": role})[fieldKeyID])] = true
 	}
 	m.write("keys/brought", object{"role": "role1", fieldImportKey: "legacy-token-0123456789"})
@@ -581,7 +574,7 @@ func TestALookupIsWholeOrAnError(t *testing.T) {
 // neither as found nor as missing, and that the others are found.
 func TestADamagedKeyLeavesTheOthersAlone(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	m.key("damaged", nil)
 	acme, damaged := m.keyID("acme"), m.keyID("damaged")
 	m.damage("damaged", "{")
@@ -597,9 +590,7 @@ func TestADamagedKeyLeavesTheOthersAlone(t *testing.T) {
 			break
 		}
 	}
-	if got != 1 {
-		t.Errorf("a fill finds %d keys", got)
-	}
+	wantEqual(t, "keys in a fill", got, 1)
 }
 
 // TestEveryListedVerifierCanBeRead checks names with slashes, and a name that two callers
@@ -614,7 +605,7 @@ func TestEveryListedVerifierCanBeRead(t *testing.T) {
 	m.sync("", 0, object{"verifier": "us:1"})
 	m.entity = ""
 	m.sync("", 0, object{"verifier": "eu-2"})
-	wantSome(t, "with an entity", m.read("verifiers/us:1"), object{"caller": "entity:another"})
+	wantValues(t, "with an entity", m.read("verifiers/us:1"), object{"caller": "entity:another"})
 	if got := text(t, m.read("verifiers/eu-2")["caller"]); !strings.HasPrefix(got, "token:") || strings.Contains(got, m.accessor) {
 		t.Errorf("the caller is shown as %s", got)
 	}
@@ -654,7 +645,7 @@ func TestACacheThatReportsNothingDelaysRetirement(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			m, _ := acmeMount(t, object{"overlap_period": "24h", "drain_quiet_period": "5m"})
+			m, _ := mountWithAcme(t, object{"overlap_period": "24h", "drain_quiet_period": "5m"})
 			m.rotate("acme", nil)
 			c.ask(m)
 			m.clock.Advance(5 * time.Minute)

@@ -36,7 +36,7 @@ func TestAnIncidentWaitsForEachProcess(t *testing.T) {
 	for name, stops := range map[string]bool{"cut off": false, "stopped": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m, leaked := acmeMount(t, nil)
+			m, leaked := mountWithAcme(t, nil)
 			one, other := &process{name: "vm", boot: "1"}, &process{name: "vm", boot: "2"}
 			for range 2 {
 				one.poll(m, nil)
@@ -58,9 +58,7 @@ func TestAnIncidentWaitsForEachProcess(t *testing.T) {
 			m.clock.Advance(10 * time.Minute)
 			one.poll(m, nil)
 			m.wantItems("after the max_stale of the other process", "i", map[string]string{"edge": "passed"})
-			if got := m.list("verifiers/", nil); !slices.Equal(got, []string{"vm"}) {
-				t.Errorf("after that, the verifiers are %v", got)
-			}
+			wantEqual(t, "after that, the verifiers", m.list("verifiers/", nil), []string{"vm"})
 		})
 	}
 }
@@ -69,8 +67,7 @@ func TestAnIncidentWaitsForEachProcess(t *testing.T) {
 // from its first answer on, for one write. It is shown as not heard from.
 func TestANewVerifierSurvivesACrash(t *testing.T) {
 	t.Parallel()
-	m, counting := countedMount(t)
-	m.role(nil)
+	m, counting := mountThatCounts(t, nil)
 	leaked := m.key("acme", nil)
 	gateway := &process{name: "gw", boot: "1"}
 	counting.Reset()
@@ -78,18 +75,16 @@ func TestANewVerifierSurvivesACrash(t *testing.T) {
 		gateway.poll(m, nil)
 		m.lookupIDs(m.keyID("acme"))
 	}
-	if puts := counting.Total().Put; puts != 1 {
-		t.Errorf("the start of a verifier costs %d writes", puts)
-	}
+	wantEqual(t, "writes for the start of a verifier", counting.Total().Put, 1)
 	m = newMountOn(t, m.memory, counting, m.clock) // the first process did not stop in order
 	m.secret(leaked)
 	m.clock.Advance(time.Minute)
 	read := m.read("verifiers/gw")
-	wantSome(t, "after the crash", read, object{"heard_since_start": false, "live": false, "accepts_until": clock.Stamp(epoch.Add(10 * time.Minute))})
+	wantValues(t, "after the crash", read, object{"heard_since_start": false, "live": false, "accepts_until": clock.Stamp(epoch.Add(10 * time.Minute))})
 	m.write("incidents/i", object{"mode": "replace", "tokens": leaked, "reason": "found"})
 	wantSaid(t, "the incident", evidenceOfItem(t, m.read("incidents/i"), "edge"), "gw until")
 	gateway.poll(m, nil)
-	wantSome(t, "after it has asked", m.read("verifiers/gw"), object{"heard_since_start": true, "live": true})
+	wantValues(t, "after it has asked", m.read("verifiers/gw"), object{"heard_since_start": true, "live": true})
 }
 
 // TestAVerifierIsAnsweredIfItCannotBeStored checks that a gateway can start while storage accepts
@@ -113,17 +108,17 @@ func TestAVerifierIsAnsweredIfItCannotBeStored(t *testing.T) {
 // under which sources it reports.
 func TestAVerifierShowsWhatItMeets(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	gateway := &process{name: "us-1", boot: "1"}
 	gateway.poll(m, nil)
 	gateway.poll(m, object{"unknown_keys": 900})
 	m.clock.Advance(time.Hour)
 	gateway.poll(m, object{"unknown_keys": 900})
 	read := m.read("verifiers/us-1")
-	wantSome(t, "a verifier that meets only unknown keys", read, object{"unknown_keys": 900, "accepted": 0, "last_unknown_time": clock.Stamp(epoch)})
+	wantValues(t, "a verifier that meets only unknown keys", read, object{"unknown_keys": 900, "accepted": 0, "last_unknown_time": clock.Stamp(epoch)})
 	for i, source := range []string{"us", "eu", "us"} {
 		m.write("usage", object{"verifier": "us-1", "boot": "1", "sequence": i + 1, "entries": []any{
 			object{fieldKeyID: m.keyID("acme"), fieldVersion: 1, fieldSource: source, "count": 1}}})
 	}
-	wantSome(t, "after its reports", m.read("verifiers/us-1"), object{"sources": []string{"eu", "us"}})
+	wantValues(t, "after its reports", m.read("verifiers/us-1"), object{"sources": []string{"eu", "us"}})
 }

@@ -48,7 +48,7 @@ func (m *mount) ends(data object) string {
 
 func TestEvidenceTellsHowVersionsEnded(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"overlap_period": "1h", "rollback_window": "2h"})
+	m, _ := mountWithAcme(t, object{"overlap_period": "1h", "rollback_window": "2h"})
 	m.key("globex", nil)
 	m.display = "token-ci"
 	m.clock.Advance(10 * time.Minute)
@@ -63,9 +63,7 @@ func TestEvidenceTellsHowVersionsEnded(t *testing.T) {
 globex/2 compromised 00:20:00 by token-officer: seen in a log; was active
 acme/1 retired 01:10:00 by token-ci: quarterly; overlap over
 globex/3 deleted 01:20:00 by token-officer: <nil>; the key was deleted`
-	if got := m.ends(nil); got != want {
-		t.Errorf("the evidence is\n%s\nwant\n%s", got, want)
-	}
+	wantEqual(t, "the evidence", m.ends(nil), want)
 	lines, since := m.evidence(nil)
 	if !since.Equal(epoch) {
 		t.Errorf("it is complete since %s", since)
@@ -84,9 +82,7 @@ globex/3 deleted 01:20:00 by token-officer: <nil>; the key was deleted`
 	if left := m.memory.Paths("ended/"); len(left) > 0 || len(m.memory.Paths("evidence/")) != 1 {
 		t.Errorf("stored are %q and %q", left, m.memory.Paths("evidence/"))
 	}
-	if got := m.reopen().ends(nil); got != want {
-		t.Errorf("a day later the evidence is\n%s\nwant\n%s", got, want)
-	}
+	wantEqual(t, "a day later", m.reopen().ends(nil), want)
 }
 
 // TestEvidenceFollowsVersionsThatAreBroughtBack checks that there is no line for a version
@@ -133,8 +129,7 @@ func TestEvidenceFollowsVersionsThatAreBroughtBack(t *testing.T) {
 
 func TestEvidenceHasTheLastAcceptedHour(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "3h"})
+	m := mountWithRole(t, object{"overlap_period": "3h"})
 	used, unused := m.key("used", nil), m.key("unused", nil)
 	m.clock.Advance(90 * time.Minute)
 	m.code(used)
@@ -166,7 +161,7 @@ func TestEvidenceHasTheLastAcceptedHour(t *testing.T) {
 
 func TestEvidenceIsCutByTimeAndPage(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	for range 60 {
 		m.clock.Advance(time.Hour)
 		m.rotate("acme", object{"overlap_period": 0})
@@ -196,7 +191,7 @@ func TestEvidenceIsCutByTimeAndPage(t *testing.T) {
 
 func TestEvidenceIsKeptForItsRetention(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	has := func(want string, since time.Time) {
 		t.Helper()
 		lines, complete := m.evidence(nil)
@@ -352,7 +347,7 @@ func TestEvidenceNamesWhoEndedALeakedVersion(t *testing.T) {
 		"deleted after its end":   {false, 10*time.Minute + time.Second, byTime},
 		"deleted before that end": {false, 5 * time.Minute, "acme/1 compromised 00:05:00 by token-other: <nil>; incident i: found"},
 	} {
-		m, _ := acmeMount(t, object{"retrievable": tt.retrievable})
+		m, _ := mountWithAcme(t, object{"retrievable": tt.retrievable})
 		m.write("incidents/i", object{"keys": "acme", "mode": "rotate", "overlap_period": "10m", fieldReason: "found"})
 		if m.display = "token-other"; tt.deleted > 0 {
 			m.clock.Advance(tt.deleted)
@@ -377,7 +372,7 @@ func TestAClockThatIsAheadAtTheStartDeletesNoEvidenceInSecret(t *testing.T) {
 	}{"for some minutes": {50 * time.Minute, true}, "for hours": {5 * time.Hour, false}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m, _ := acmeMount(t, nil)
+			m, _ := mountWithAcme(t, nil)
 			for range 2 {
 				m.rotate("acme", object{"overlap_period": 0})
 				m.clock.Advance(2 * time.Hour)
@@ -387,7 +382,7 @@ func TestAClockThatIsAheadAtTheStartDeletesNoEvidenceInSecret(t *testing.T) {
 			tick := func() {
 				t.Helper()
 				m.clock.Advance(10 * time.Minute)
-				noErr(t, m.engineNow().tick(t.Context()))
+				stopOn(t, m.engineNow().tick(t.Context()))
 			}
 			tick()
 			m.clock.Jump(ahead)
@@ -405,9 +400,7 @@ func TestAClockThatIsAheadAtTheStartDeletesNoEvidenceInSecret(t *testing.T) {
 			case !tc.kept && (len(lines) != 0 || !since.After(lastEnd) || since.After(lastEnd.Add(time.Second))):
 				t.Errorf("of the lines %d are left, and evidence is complete since %s", len(lines), since)
 			}
-			if there := slices.Contains(m.list("incidents/", nil), "alarm"); there != tc.kept {
-				t.Errorf("the closed incident is there: %t", there)
-			}
+			wantEqual(t, "the closed incident is there", slices.Contains(m.list("incidents/", nil), "alarm"), tc.kept)
 		})
 	}
 }
@@ -416,9 +409,8 @@ func TestAClockThatIsAheadAtTheStartDeletesNoEvidenceInSecret(t *testing.T) {
 // versions, one deletion later, and one page for many lines. Other commits cost nothing.
 func TestEvidenceCostsLittle(t *testing.T) {
 	t.Parallel()
-	m, counting := countedMount(t)
-	m.role(object{"overlap_period": "1h"})
-	tend := func() { noErr(t, m.engineNow().evidence.Tick(t.Context())) }
+	m, counting := mountThatCounts(t, object{"overlap_period": "1h"})
+	tend := func() { stopOn(t, m.engineNow().evidence.Tick(t.Context())) }
 	costs := func(what, ended, pages string) {
 		t.Helper()
 		if e, p := counting.Under("ended/").String(), counting.Under("evidence/").String(); e != ended || p != pages {

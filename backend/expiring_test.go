@@ -13,8 +13,7 @@ import (
 // times and each end, whatever else happens.
 func TestTheEndOfAKeyIsToldAWeekAndADayBefore(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	want := func(when, key string, ends ...string) {
 		t.Helper()
 		var told []string

@@ -137,9 +137,7 @@ func TestAProcessThatIsSupersededEndsItsWork(t *testing.T) {
 		t.Error(err)
 	}
 	first.Cleanup(t.Context())
-	if diff := before.diff(second.snapshot()); diff != "" {
-		t.Errorf("it changed %s", diff)
-	}
+	second.wantSameStorage("the first process", before)
 	if said := strings.Count(first.logs.String(), "[WARN]"); said != 1 || !strings.Contains(first.logs.String(), "two nodes") {
 		t.Errorf("it warned %d times:\n%s", said, first.logs.String())
 	}
@@ -166,7 +164,7 @@ func TestAFailingStorageStopsNoCachedKey(t *testing.T) {
 
 func TestAStartTakesChargeAndTheFirstTickTidies(t *testing.T) {
 	t.Parallel()
-	m, acme := acmeMount(t, nil)
+	m, acme := mountWithAcme(t, nil)
 	for n := range 3 {
 		m = m.reopen()
 		if got := m.memory.Paths("charge/"); len(got) != n+2 {
@@ -185,7 +183,7 @@ func TestAStartTakesChargeAndTheFirstTickTidies(t *testing.T) {
 // that it is in charge. It does so later.
 func TestAStartThatCannotTakeChargeWorks(t *testing.T) {
 	t.Parallel()
-	base, acme := acmeMount(t, nil)
+	base, acme := mountWithAcme(t, nil)
 	base.Cleanup(t.Context())
 	for _, kind := range []storetest.Kind{storetest.List, storetest.Put} {
 		for _, applied := range []bool{false, true} {
@@ -211,7 +209,7 @@ func TestAStartThatCannotTakeChargeWorks(t *testing.T) {
 // point, the next one is in charge.
 func TestACrashOfAStartLeavesNoFence(t *testing.T) {
 	t.Parallel()
-	base, acme := acmeMount(t, nil)
+	base, acme := mountWithAcme(t, nil)
 	base.Cleanup(t.Context())
 	last := 0
 	for fault := range storetest.AtEach(storetest.Crashes...) {

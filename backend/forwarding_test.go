@@ -40,7 +40,7 @@ func verifyOn(t *testing.T, view *askedView) (verify func() error, c *clock.Manu
 	b, err := newBackend(t.Context(), &logical.BackendConfig{
 		Logger: hclog.NewNullLogger(), System: view, StorageView: storage, BackendUUID: "uuid", Config: map[string]string{},
 	}, c, rand.Reader)
-	noErr(t, err)
+	stopOn(t, err)
 	t.Cleanup(func() { b.Cleanup(context.WithoutCancel(t.Context())) })
 	return func() error {
 		_, err := b.HandleRequest(t.Context(), &logical.Request{
@@ -77,11 +77,11 @@ func TestVerifyAsksVaultForItsRoleOnceASecond(t *testing.T) {
 	t.Parallel()
 	view := &askedView{}
 	verify, c := verifyOn(t, view)
-	noErr(t, verify())
+	stopOn(t, verify())
 	view.asked = 0
 	for range 100 {
 		c.Advance(9 * time.Millisecond)
-		noErr(t, verify())
+		stopOn(t, verify())
 	}
 	if view.asked > 0 {
 		t.Errorf("%d questions within a second", view.asked)

@@ -109,8 +109,7 @@ func FuzzKey(f *testing.F) {
 		if made == nil || changed == nil || rotated == nil {
 			return
 		}
-		m := newMount(t)
-		m.role(object{"scopes": []any{"a", "b"}})
+		m := mountWithRole(t, object{"scopes": []any{"a", "b"}})
 		if a := m.fuzzed("keys/acme", made); a.status >= 300 {
 			return
 		}
@@ -150,8 +149,7 @@ func FuzzVerbs(f *testing.F) {
 		if data == nil {
 			return
 		}
-		m := newMount(t)
-		m.role(object{"overlap_period": "1h", "rollback_window": "4h", "max_overlap_period": "12h", "max_accepted_versions": 4})
+		m := mountWithRole(t, object{"overlap_period": "1h", "rollback_window": "4h", "max_overlap_period": "12h", "max_accepted_versions": 4})
 		tokens := []string{m.key("acme", nil), m.rotate("acme", object{"overlap_period": "10m"})}
 		m.clock.Advance(minutes(15))
 		tokens = append(tokens, m.rotate("acme", nil), m.rotate("acme", object{"activation_delay": "2h"}))
@@ -290,7 +288,7 @@ func FuzzBatches(f *testing.F) {
 		if data == nil {
 			return
 		}
-		m, _ := acmeMount(t, nil)
+		m, _ := mountWithAcme(t, nil)
 		path := routes[int(route)%len(routes)]
 		a := m.fuzzed(path, data)
 		items, _ := data[fieldBatchInput].([]any)
@@ -401,7 +399,7 @@ func FuzzStoredEntry(f *testing.F) {
 			if path == paths[kind] {
 				stored = value
 			}
-			noErr(t, memory.Put(t.Context(), &logical.StorageEntry{Key: path, Value: stored}))
+			stopOn(t, memory.Put(t.Context(), &logical.StorageEntry{Key: path, Value: stored}))
 		}
 		w := &cutWorld{faulty: storetest.NewFaulty(memory)}
 		w.mount = newIdleMount(t, memory, w.faulty, clock.NewManual(state.Time))

@@ -59,10 +59,9 @@ func (m *mount) wantWarning(a *answer, words string) {
 
 func TestAKeyIsRefusedFromItsExpireTimeOn(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "3h", "rotation_period": "24h"})
+	m := mountWithRole(t, object{"overlap_period": "3h", "rotation_period": "24h"})
 	first := m.key("trial", object{"expire_time": "30h"})
-	wantSome(t, "a key made to live for 30h", m.read("keys/trial"), object{"expire_time": "2026-01-06T06:00:00Z"})
+	wantValues(t, "a key made to live for 30h", m.read("keys/trial"), object{"expire_time": "2026-01-06T06:00:00Z"})
 	m.pass(2 * time.Hour)
 	second := m.rotate("trial", nil)
 	revoked := m.rotate("trial", object{"overlap_period": 0})
@@ -74,7 +73,7 @@ func TestAKeyIsRefusedFromItsExpireTimeOn(t *testing.T) {
 
 	m.wantCodes("EXPIRED EXPIRED EXPIRED", first, second, current)
 	verdict := m.write("verify", object{"api_key": current})
-	wantSome(t, "a key that is over", verdict, object{"state": "active", "expire_time": "2026-01-06T06:00:00Z"})
+	wantValues(t, "a key that is over", verdict, object{"state": "active", "expire_time": "2026-01-06T06:00:00Z"})
 	for verb, fields := range map[string]object{"rotate": nil, "rollback": {"version": 1, "force": true}} {
 		m.refused(badStatus, logical.UpdateOperation, verb+"/trial", fields, "expire_time", "later")
 	}
@@ -93,10 +92,8 @@ func TestAKeyIsRefusedFromItsExpireTimeOn(t *testing.T) {
 	m.wantCodes("REVOKED", revoked) // a key that was revoked stays revoked
 
 	m.write("keys/trial", object{"expire_time": "2026-03-01T01:00:00+01:00", "reason": "they have paid"})
-	wantSome(t, "expire_time", m.read("keys/trial"), object{"expire_time": "2026-03-01T00:00:00Z"})
-	if got := m.events("trial")[0]; got != "key.updated expire_time 2026-03-01T00:00:00Z they have paid" {
-		t.Errorf("a later end is told as %q", got)
-	}
+	wantValues(t, "expire_time", m.read("keys/trial"), object{"expire_time": "2026-03-01T00:00:00Z"})
+	wantEqual(t, "the event of a later end", m.events("trial")[0], "key.updated expire_time 2026-03-01T00:00:00Z they have paid")
 	m.wantCodes("VALID", current)
 	m.tick() // this does the rotation that was due
 	m.tick()
@@ -105,7 +102,7 @@ func TestAKeyIsRefusedFromItsExpireTimeOn(t *testing.T) {
 
 func TestExpireTimeIsRemovedByNullAndByAnEmptyText(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	for _, op := range []logical.Operation{logical.UpdateOperation, logical.PatchOperation} {
 		for _, none := range []any{nil, ""} {
 			m.write("keys/acme", object{"expire_time": "2026-02-01T00:00:00Z"})
@@ -131,8 +128,7 @@ func TestExpireTimeIsRemovedByNullAndByAnEmptyText(t *testing.T) {
 // expire_time still refuses the key after it.
 func TestVerifiersOfBeforeHonourExpireTime(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "24h"})
+	m := mountWithRole(t, object{"overlap_period": "24h"})
 	tokens := []string{m.key("acme", object{"expire_time": "2026-01-05T02:00:00Z"})}
 	tokens = append(tokens, m.rotate("acme", nil), m.rotate("acme", object{"activation_delay": "12h"}))
 	want := func(code record.Code) {
@@ -152,16 +148,13 @@ func TestVerifiersOfBeforeHonourExpireTime(t *testing.T) {
 	want(record.CodeExpired)
 	at := m.sync("", 0, nil)
 	m.write("keys/acme", object{"expire_time": "2026-02-01T00:00:00Z"})
-	if told := m.since(at).Changed; !slices.Equal(told, []string{m.keyID("acme")}) {
-		t.Errorf("that a key is open again is told as %v", told)
-	}
+	wantEqual(t, "sync, with the key open again", m.since(at).Changed, []string{m.keyID("acme")})
 	want(record.CodeValid)
 }
 
 func TestARoleRefusesAllItsKeysWithOneWrite(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "rotation_period": "24h", "ttl": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h", "rotation_period": "24h", "ttl": "1h"})
 	tokens := []string{m.key("acme", nil), m.key("globex", nil), m.rotate("acme", nil)}
 	leased, _, lease := m.lease()
 	tokens = append(tokens, leased)
@@ -170,9 +163,7 @@ func TestARoleRefusesAllItsKeysWithOneWrite(t *testing.T) {
 	at, before := m.sync("", 0, nil), m.snapshot()
 
 	m.write("roles/r", object{"enabled": false})
-	if diff := before.diff(m.snapshot()); diff != "~role/r" {
-		t.Errorf("to disable a role changes %s in storage", diff)
-	}
+	wantEqual(t, "changes to disable a role", before.diff(m.snapshot()), "~role/r")
 	m.wantCodes("DISABLED DISABLED DISABLED DISABLED VALID", append(slices.Clone(tokens), apart)...)
 	if told := m.since(at); fmt.Sprint(told.Roles, told.Changed) != "[r] []" {
 		t.Errorf("verifiers are told %+v", told)

@@ -22,11 +22,11 @@ func (m *mount) claimed(code string) *answer {
 
 func TestAHandOverGivesTheCurrentVersionOnce(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	code := m.handOver("acme", object{"reason": "sent to their operations"})
 	m.wantCurrent("after a code was made", "acme", 1)
 	second := m.rotate("acme", nil)
-	wantSome(t, "after a rotation", m.claimed(code).data, object{fieldAPIKey: second, fieldVersion: 2, fieldName: "acme"})
+	wantValues(t, "after a rotation", m.claimed(code).data, object{fieldAPIKey: second, fieldVersion: 2, fieldName: "acme"})
 	m.answers(http.StatusBadRequest, logical.UpdateOperation, claimPattern, object{"code": code})
 	told := map[string]int{}
 	for _, event := range m.transitions("acme") {
@@ -46,7 +46,7 @@ func TestAHandOverGivesTheCurrentVersionOnce(t *testing.T) {
 
 func TestOnlyTheLastHandOverWorksAndForItsTime(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	sentWrongly := m.handOver("acme", nil)
 	code := m.handOver("acme", object{"ttl": "2h"})
 	m.answers(http.StatusBadRequest, logical.UpdateOperation, claimPattern, object{"code": sentWrongly})
@@ -60,8 +60,7 @@ func TestOnlyTheLastHandOverWorksAndForItsTime(t *testing.T) {
 
 func TestWhatCannotBeHandedOverSaysWhatToDo(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.write("keys/hashed", object{fieldRole: "r", fieldImportSHA256: strings.Repeat("a1", 32)})
 	m.key("ended", nil)
 	m.write("revoke/ended", object{fieldAll: true, fieldForce: true})
@@ -75,14 +74,14 @@ func TestWhatCannotBeHandedOverSaysWhatToDo(t *testing.T) {
 	next := m.rotate("hashed", nil)
 	// A client may present the whole link from a mail in place of the code.
 	link := "https://keys.example.com/#" + m.handOver("hashed", nil)
-	wantSome(t, "the link", m.write(claimPattern, object{"code": link}), object{fieldAPIKey: next})
+	wantValues(t, "the link", m.write(claimPattern, object{"code": link}), object{fieldAPIKey: next})
 }
 
 // TestHandOverCodesAreDeletedWithoutAWebhook checks that old codes are deleted in a mount that never
 // had a webhook.
 func TestHandOverCodesAreDeletedWithoutAWebhook(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	m.handOver("acme", nil)
 	m = m.reopen()
 	for range 2 {

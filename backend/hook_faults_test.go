@@ -142,11 +142,9 @@ func TestAHookThatCannotBeReadIsShownAsSuch(t *testing.T) {
 			t.Parallel()
 			m := newMount(t)
 			m.write("webhooks/ops", object{"url": "https://example.com/"})
-			m.putRaw("webhook/ops", c.stored)
+			m.put("webhook/ops", []byte(c.stored))
 			m = m.reopen()
-			if names := m.list("webhooks", nil); !slices.Equal(names, []string{"ops"}) {
-				t.Errorf("listed are %v", names)
-			}
+			wantEqual(t, "listed", m.list("webhooks", nil), []string{"ops"})
 			for _, op := range []logical.Operation{logical.ReadOperation, logical.PatchOperation} {
 				a := m.request(op, "webhooks/ops", object{"enabled": false})
 				if a.status != 500 || !strings.Contains(a.errText, c.says) || strings.Contains(a.errText, "whsec_") {

@@ -50,8 +50,7 @@ func wrongSecretOf(presented string) string {
 
 func TestIdentifyAnswersTheCodeOfVerify(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "max_accepted_versions": 4, "scopes": []any{"read"}})
+	m := mountWithRole(t, object{"overlap_period": "1h", "max_accepted_versions": 4, "scopes": []any{"read"}})
 	v1 := m.key("acme", object{fieldMetadata: object{"contact": "ops@acme.example"}})
 	v2 := m.rotate("acme", nil)
 	v3 := m.rotate("acme", nil)
@@ -67,12 +66,12 @@ func TestIdentifyAnswersTheCodeOfVerify(t *testing.T) {
 	leased, leasedID, _ := m.lease()
 	for _, presented := range []string{v1, v2, v3, v4, v5, modelImports[0], off, leased, wrongSecretOf(v4), v4[:len(v4)-3], "elsewhere-unknown-0123", "x", ""} {
 		got, _ := m.identity(object{fieldAPIKey: presented})
-		wantSome(t, "beside verify", got, m.verdict(presented, nil))
+		wantValues(t, "beside verify", got, m.verdict(presented, nil))
 	}
 	tells := func(what string, data, want object) {
 		t.Helper()
 		got, _ := m.identity(data)
-		wantSome(t, what, got, want)
+		wantValues(t, what, got, want)
 	}
 	tells("a retired version", object{fieldAPIKey: v3}, object{
 		fieldName: "acme", "current_version": 4, fieldVersion: 3, fieldEnabled: true, fieldMetadata: object{"contact": "ops@acme.example"},
@@ -94,7 +93,7 @@ func TestIdentifyAnswersTheCodeOfVerify(t *testing.T) {
 // both are disabled.
 func TestIdentifyTellsWhatIsDisabled(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	for _, enabled := range []struct{ key, role bool }{{true, true}, {false, true}, {true, false}, {false, false}} {
 		m.write("keys/acme", object{fieldEnabled: enabled.key})
 		m.write("roles/r", object{fieldEnabled: enabled.role})
@@ -110,13 +109,13 @@ func TestIdentifyTellsWhatIsDisabled(t *testing.T) {
 // damaged or its version is no longer stored.
 func TestIdentifyTellsWhoseKeyWasMeant(t *testing.T) {
 	t.Parallel()
-	m, v1 := acmeMount(t, object{"prefix": "tm_live"})
+	m, v1 := mountWithAcme(t, object{"prefix": "tm_live"})
 	id := m.keyID("acme")
 	for presented, code := range map[string]string{
 		wrongSecretOf(v1): "NOT_FOUND", v1[:len(v1)-3]: "MALFORMED", v1 + "x": "MALFORMED", "tm_live_" + id + "_": "MALFORMED", "tm_live_" + id: "MALFORMED",
 	} {
 		got, warned := m.identity(object{fieldAPIKey: presented})
-		wantSome(t, "a damaged token", got, object{"code": code, fieldName: "acme", fieldVersion: nil})
+		wantValues(t, "a damaged token", got, object{"code": code, fieldName: "acme", fieldVersion: nil})
 		wantSaid(t, "the warning", warned, "none of its secrets")
 	}
 	other := strings.Replace(v1, id, strings.Repeat("0", len(id)), 1)
@@ -130,13 +129,13 @@ func TestIdentifyTellsWhoseKeyWasMeant(t *testing.T) {
 // a tick has recorded its end.
 func TestIdentifySpeaksOfTheVersionThatWasLastActive(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"version_ttl": "10h", "overlap_period": "1h", "rollback_window": "1h"})
+	m, _ := mountWithAcme(t, object{"version_ttl": "10h", "overlap_period": "1h", "rollback_window": "1h"})
 	m.clock.Advance(time.Hour)
 	m.rotate("acme", nil)
 	m.write("rollback/acme", nil)
 	m.clock.Advance(9 * time.Hour)
 	for _, when := range []string{"before", "after"} {
-		wantSome(t, when+" the tick", m.write("identify", object{fieldName: "acme"}), object{fieldVersion: 1, "code": "EXPIRED"})
+		wantValues(t, when+" the tick", m.write("identify", object{fieldName: "acme"}), object{fieldVersion: 1, "code": "EXPIRED"})
 		m.sweep()
 	}
 }
@@ -145,8 +144,7 @@ func TestIdentifySpeaksOfTheVersionThatWasLastActive(t *testing.T) {
 // space around a value, as verify does.
 func TestWhatWrapsAPastedValueDoesNotMatter(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	v1 := m.key("ops@acme.example", nil)
 	m.key("elsewhere", object{fieldImportKey: modelImports[0]})
 	for what, data := range map[string]object{
@@ -162,7 +160,7 @@ func TestWhatWrapsAPastedValueDoesNotMatter(t *testing.T) {
 
 func TestRefusalsAreKnownByCode(t *testing.T) {
 	t.Parallel()
-	m, v1 := acmeMount(t, object{"overlap_period": "1h", "scopes": []any{"read"}, "bound_cidrs": []any{"10.0.0.0/8"}})
+	m, v1 := mountWithAcme(t, object{"overlap_period": "1h", "scopes": []any{"read"}, "bound_cidrs": []any{"10.0.0.0/8"}})
 	ours := object{fieldSourceIP: "10.1.2.3"}
 	v2 := m.rotate("acme", object{"overlap_period": "1m"})
 	m.clock.Advance(2 * time.Minute)
@@ -201,7 +199,7 @@ func TestRefusalsAreKnownByCode(t *testing.T) {
 // storage.
 func TestWrongSecretsCostNoStorage(t *testing.T) {
 	t.Parallel()
-	m, v1 := acmeMount(t, nil)
+	m, v1 := mountWithAcme(t, nil)
 	m.code(v1)
 	m.tell()
 	m.flush()
@@ -223,7 +221,7 @@ func TestWrongSecretsCostNoStorage(t *testing.T) {
 // with codes that this engine does not know.
 func TestVerifiersReportTheCodesOfTheirRefusals(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"overlap_period": "1h"})
+	m, _ := mountWithAcme(t, object{"overlap_period": "1h"})
 	m.rotate("acme", object{"overlap_period": "0s"})
 	m.clock.Advance(time.Hour)
 	id, report := m.keyID("acme"), m.reports()
@@ -236,7 +234,7 @@ func TestVerifiersReportTheCodesOfTheirRefusals(t *testing.T) {
 	}
 	one := report(entry(2, 3, "INSUFFICIENT_SCOPE"), entry(2, 4, nil), entry(1, 5, nil), entry(1, 6, "RETIRED"), entry(2, 7, "NEW_REASON"), entry(2, 8, strings.Repeat("x", 5000)))
 	for range 2 {
-		wantSome(t, "the report", m.write("usage", one), object{"errors": []any{}})
+		wantValues(t, "the report", m.write("usage", one), object{"errors": []any{}})
 	}
 	const want = "INSUFFICIENT_SCOPE 3 01:00:00, RETIRED 11 01:00:00, UNKNOWN 19 01:00:00"
 	for _, when := range []string{"at once", "after a restart"} {
@@ -249,7 +247,7 @@ func TestVerifiersReportTheCodesOfTheirRefusals(t *testing.T) {
 
 func TestIdentifyNeedsOneThingToIdentify(t *testing.T) {
 	t.Parallel()
-	m, v1 := acmeMount(t, nil)
+	m, v1 := mountWithAcme(t, nil)
 	const bad, gone = http.StatusBadRequest, http.StatusNotFound
 	for _, tc := range []struct {
 		status int

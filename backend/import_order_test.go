@@ -52,6 +52,6 @@ func TestABatchIsImportedAsIfRowByRow(t *testing.T) {
 	twin.role(nil)
 	for i, row := range rows {
 		got, want := aMap(t, results[i]), twin.importOne(aMap(t, row))
-		wantSome(t, fmt.Sprint("row ", i), got, object{fieldName: want[fieldName], fieldResult: want[fieldResult], "error": want["error"]})
+		wantValues(t, fmt.Sprint("row ", i), got, object{fieldName: want[fieldName], fieldResult: want[fieldResult], "error": want["error"]})
 	}
 }

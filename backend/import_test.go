@@ -29,7 +29,7 @@ func (m *mount) importOne(item object) object {
 	if result["result"] == "failed" {
 		failed = 1
 	}
-	wantSome(m.t, "an import", a, object{"failed": failed, "imported": 1 - failed})
+	wantValues(m.t, "an import", a, object{"failed": failed, "imported": 1 - failed})
 	return without(result, "key_id")
 }
 
@@ -46,16 +46,14 @@ func TestOtherTokensOfAClientAreImportedBesideTheActiveOne(t *testing.T) {
 	if got := m.list("rollovers/", nil); len(got) != 0 {
 		t.Errorf("an import is listed as a rollover: %v", got)
 	}
-	wantSome(t, "static-creds", m.read("static-creds/acme"), object{"api_key": primary})
+	wantValues(t, "static-creds", m.read("static-creds/acme"), object{"api_key": primary})
 	m.refused(badStatus, logical.UpdateOperation, "rollback/acme", nil, "no earlier version")
 	m.refused(badStatus, logical.UpdateOperation, "extend/acme", object{"version": 1, "overlap_period": "1h"}, "first rotation")
 	m.pass(30 * 24 * time.Hour)
 	m.wantCodes("VALID VALID VALID", primary, secondary, tertiary)
 	for _, presented := range []string{primary, secondary, tertiary} {
 		r := m.lookedUp("acme", []string{presented})
-		if got := r.Verify(m.clock.Now(), record.Query{Digest: token.Sum(presented)}).Code; got != record.CodeValid {
-			t.Errorf("a verifier answers %s", got)
-		}
+		wantEqual(t, "a verifier", r.Verify(m.clock.Now(), record.Query{Digest: token.Sum(presented)}).Code, record.CodeValid)
 	}
 
 	m.rotate("acme", nil)
@@ -67,7 +65,7 @@ func TestOtherTokensOfAClientAreImportedBesideTheActiveOne(t *testing.T) {
 	m.wantCodes("RETIRED VALID RETIRED", primary, secondary, tertiary)
 	m.rotate("acme", nil) // this takes no room from the extended version
 	m.write("rollback/acme", object{"version": 1, "force": true})
-	wantSome(t, "static-creds", m.read("static-creds/acme"), object{"api_key": tertiary})
+	wantValues(t, "static-creds", m.read("static-creds/acme"), object{"api_key": tertiary})
 	m.remove("keys/acme")
 	m.wantCodes("NOT_FOUND NOT_FOUND NOT_FOUND", primary, secondary, tertiary)
 	m.key("again", object{"import_key": tertiary, "import_previous": []any{primary}})
@@ -79,8 +77,7 @@ func TestOtherTokensOfAClientAreImportedBesideTheActiveOne(t *testing.T) {
 func TestASecondaryKeyThatWasRetiredComesBack(t *testing.T) {
 	t.Parallel()
 	for _, restore := range []string{"extend/acme", "rollback/acme"} {
-		m := newMount(t)
-		m.role(object{"overlap_period": "2h", "rollback_window": "4h"})
+		m := mountWithRole(t, object{"overlap_period": "2h", "rollback_window": "4h"})
 		m.key("acme", object{"import_key": primary, "import_previous": []any{secondary}})
 		m.pass(24 * time.Hour)
 		m.write("retire/acme", object{"version": 1, "force": true})
@@ -98,8 +95,7 @@ func TestASecondaryKeyThatWasRetiredComesBack(t *testing.T) {
 // rotation, also if another one was made current before.
 func TestARollbackEndsNoOtherSecondaryKey(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "2h"})
+	m := mountWithRole(t, object{"overlap_period": "2h"})
 	m.key("acme", object{"import_key": primary, "import_previous": []any{secondary, tertiary}})
 	m.write("rollback/acme", object{"version": 1})
 	m.pass(3 * time.Hour)
@@ -114,8 +110,7 @@ func TestARollbackEndsNoOtherSecondaryKey(t *testing.T) {
 // still gets an overlap when the active one is revoked, because the client may use it.
 func TestWhatIsImportedBesideALeakedKeyGetsAnOverlap(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "2h"})
+	m := mountWithRole(t, object{"overlap_period": "2h"})
 	m.key("acme", object{"import_key": primary, "import_previous": secondary[:9] + "-key-0123456789"})
 	beside := secondary[:9] + "-key-0123456789"
 	m.write("revoke/acme", object{"version": 2, "compromised": true, "rotate": true})
@@ -130,8 +125,7 @@ func TestWhatIsImportedBesideALeakedKeyGetsAnOverlap(t *testing.T) {
 
 func TestImportPreviousIsChecked(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.key("taken", object{"import_key": tertiary})
 	hash := func(s string) string { return token.Sum(s).Hex() }
 	for _, c := range []struct {
@@ -153,15 +147,14 @@ func TestImportPreviousIsChecked(t *testing.T) {
 	}
 	m.key("hashed", object{"import_sha256": hash(primary), "import_previous": hash(secondary), "import_created_time": "2021-05-31T02:00:00+02:00"})
 	m.wantCodes("VALID VALID", primary, secondary)
-	wantSome(t, "a key that was made elsewhere", m.read("keys/hashed"), object{"created_time": "2021-05-31T00:00:00Z", "import_created_time": "2021-05-31T00:00:00Z"})
+	wantValues(t, "a key that was made elsewhere", m.read("keys/hashed"), object{"created_time": "2021-05-31T00:00:00Z", "import_created_time": "2021-05-31T00:00:00Z"})
 }
 
 // TestImportingAgain repeats an import with one field changed, or after its key has
 // changed.
 func TestImportingAgain(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": []any{"a", "b"}, "overlap_period": "1h", "rollback_window": 0, "max_versions": 3})
+	m := mountWithRole(t, object{"scopes": []any{"a", "b"}, "overlap_period": "1h", "rollback_window": 0, "max_versions": 3})
 	item := object{
 		"name": "acme", "role": "r", "import_key": primary, "import_previous": []any{secondary}, "scopes": []any{"a", "b"}, "bound_cidrs": []any{"10.0.0.0/8"},
 		"custom_metadata": object{"tier": "gold"}, "enabled": true, "expire_time": "90d", "import_created_time": "2021-05-31T00:00:00Z",
@@ -220,12 +213,11 @@ func TestImportingAgain(t *testing.T) {
 // overlap of its leaked token is over, even if nothing has recorded that yet.
 func TestImportingAgainWhatHasLeaked(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	item := object{"name": "acme", "role": "r", "import_key": primary, "import_previous": []any{tertiary}}
 	m.importOne(item)
 	m.write("incidents/i", object{"tokens": tertiary, "mode": "rotate", "overlap_period": "10m"})
-	wantSome(t, "in the last overlap the import", m.importOne(item), object{"result": "unchanged"})
+	wantValues(t, "in the last overlap the import", m.importOne(item), object{"result": "unchanged"})
 	m.clock.Advance(11 * time.Minute)
 	wantSaid(t, "after the last overlap the import", toJSON(m.importOne(item)), "import_previous: item 1", "compromised")
 }
@@ -233,8 +225,7 @@ func TestImportingAgainWhatHasLeaked(t *testing.T) {
 // TestADryRunAnswersWhatTheImportWould checks that a dry run compares the items with each other, too.
 func TestADryRunAnswersWhatTheImportWould(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": []any{"a", "b"}})
+	m := mountWithRole(t, object{"scopes": []any{"a", "b"}})
 	items := []any{
 		object{"name": "acme", "role": "r", "import_key": primary, "import_previous": []any{secondary}, "scopes": []any{"a"}, "expire_time": "90d"},
 		object{"name": "acme", "role": "r", "import_key": primary, "expire_time": "90d"},
@@ -265,7 +256,7 @@ func TestADryRunAnswersWhatTheImportWould(t *testing.T) {
 
 func TestErrorsInBatchesNameTheItem(t *testing.T) {
 	t.Parallel()
-	m, acme := acmeMount(t, nil)
+	m, acme := mountWithAcme(t, nil)
 	for path, items := range map[string][]any{
 		"import": {object{"name": "new", "role": "r", "import_key": primary}, "not a map", object{"name": "acme", "role": "r", "import_key": "short"}, object{"role": "r"}},
 		"verify": {object{"api_key": acme}, "not a map", object{"api_key": acme, "scopes": []any{"no scope"}}, object{"scopes": []any{"a"}}},

@@ -17,8 +17,7 @@ func TestADamagedKeyHoldsUpNoIncident(t *testing.T) {
 	for _, field := range []string{"tokens", "keys", "a report"} {
 		t.Run(field, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(object{"overlap_period": "1h", "leak_response": "rotate"})
+			m := mountWithRole(t, object{"overlap_period": "1h", "leak_response": "rotate"})
 			m.write("config", object{"report_leak": true})
 			acme, older := m.key("acme", nil), m.key("globex", nil)
 			globex := m.rotate("globex", nil)
@@ -48,7 +47,7 @@ func TestADamagedKeyHoldsUpNoIncident(t *testing.T) {
 				t.Errorf("with a key that it cannot read, the incident is %v", a.data)
 			}
 
-			m.putRaw(path, whole)
+			m.put(path, []byte(whole))
 			i := m.write("incidents/i", object{"action": "resume"})
 			if number(t, i["failed"]) != 0 || itemsOf(t, i)["ended"] != "passed" {
 				t.Errorf("with the entry mended, the incident is %v", i)

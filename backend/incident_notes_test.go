@@ -13,7 +13,7 @@ import (
 // onlyAffected returns what an incident says of its one key.
 func (m *mount) onlyAffected(id string) object {
 	m.t.Helper()
-	all := list(m.t, m.ok(logical.ReadOperation, "incidents/"+id, object{"affected": 1})["affected"])
+	all := m.affectedKeys(id, 1)
 	if len(all) != 1 {
 		m.t.Fatalf("the affected keys are %v", all)
 	}
@@ -24,8 +24,7 @@ func (m *mount) onlyAffected(id string) object {
 // another incident has ended.
 func TestAnUndecidedIncidentNamesTheOneThatEndedItsKeys(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	leaked := []any{m.key("acme", nil), m.rotate("acme", nil)}
 	m.write("incidents/one", object{"tokens": leaked, "mode": "decide"})
 	for _, step := range []struct {
@@ -38,7 +37,7 @@ func TestAnUndecidedIncidentNamesTheOneThatEndedItsKeys(t *testing.T) {
 		{"incidents/two", object{"tokens": leaked, "mode": "replace"}, "two"},
 	} {
 		m.write(step.path, step.data)
-		wantSome(t, "after "+step.path, m.onlyAffected("one"), object{"ended_by": step.want})
+		wantValues(t, "after "+step.path, m.onlyAffected("one"), object{"ended_by": step.want})
 	}
 }
 
@@ -46,7 +45,7 @@ func TestAnUndecidedIncidentNamesTheOneThatEndedItsKeys(t *testing.T) {
 // when, and not that the client has fetched its key.
 func TestANoteSaysWhoHasToldTheClient(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
 	m.key("other", nil)
 	// A note that names a wrong key changes nothing about the others.
@@ -54,8 +53,8 @@ func TestANoteSaysWhoHasToldTheClient(t *testing.T) {
 	stands := func(when, evidence, holder string, collected bool) {
 		t.Helper()
 		wantSaid(t, when, evidenceOfItem(t, m.read("incidents/i"), "told"), evidence)
-		wantSome(t, when, m.onlyAffected("i"), object{"holder": holder})
-		wantSome(t, when, m.inventoryOf(nil)["acme"], object{"collected": collected})
+		wantValues(t, when, m.onlyAffected("i"), object{"holder": holder})
+		wantValues(t, when, m.inventoryOf(nil)["acme"], object{"collected": collected})
 	}
 	stands("before the note", "0 of 1 holder", "waiting", false)
 	at := clock.Stamp(m.clock.Now())

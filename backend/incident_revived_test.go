@@ -28,7 +28,7 @@ func TestOnlyWhatTimeHasEndedIsProposedAgain(t *testing.T) {
 			m, v1, v2 := rolling(t, object{"overlap_period": "1h"})
 			tc.end(m, v2)
 			m.use(v1, "us")
-			wantSome(t, name, m.read("rollovers/acme"), object{fieldHelp: tc.help})
+			wantValues(t, name, m.read("rollovers/acme"), object{fieldHelp: tc.help})
 			if a := m.request(logical.UpdateOperation, path, object{fieldVersion: 1}); tc.warning != "" {
 				m.wantWarning(a, tc.warning)
 			} else if len(a.warnings) > 0 {

@@ -17,7 +17,7 @@ import (
 // successors, because nobody could have read them.
 func leftWithout(t *testing.T) *mount {
 	t.Helper()
-	m, _ := acmeMount(t, object{"retrievable": false})
+	m, _ := mountWithAcme(t, object{"retrievable": false})
 	m.key("beta", nil)
 	m.wantMissingSuccessors("opened", m.write("incidents/i", object{"keys": "acme,beta", "mode": "replace"}), 0, "acme", "beta")
 	return m
@@ -67,7 +67,7 @@ func TestAnIncidentNoticesARotationByHand(t *testing.T) {
 			m.wantMissingSuccessors("after a second one", m.read("incidents/i"), 1, "beta")
 			m.rotate("beta", nil)
 			next()
-			noErr(t, m.engineNow().incidents.Sweep(t.Context()))
+			stopOn(t, m.engineNow().incidents.Sweep(t.Context()))
 			m.wantMissingSuccessors("after a tick", m.write("incidents/i", object{"action": "note", "reason": "x"}), 2)
 			m.wantMissingSuccessors("resumed all the same", m.write("incidents/i", object{"action": "resume"}), 2)
 		})
@@ -99,7 +99,7 @@ func TestADeletedKeyNeedsNoSuccessor(t *testing.T) {
 // that a client was told by phone, and is counted from its keys apart from that.
 func TestANoteFromABitmapIsTakenOver(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	m.key("beta", nil)
 	m.write("incidents/i", object{"keys": "acme,beta", "mode": "replace"})
 	var mark string
@@ -118,7 +118,7 @@ func TestANoteFromABitmapIsTakenOver(t *testing.T) {
 	}
 	told := make([]byte, 1<<12)
 	told[0] = 0b10
-	m.putRaw("incidentpart/"+mark+"/page-0", toJSON(object{"schema": 1, "made": told, "told": told, "adopted": make([]byte, 1<<12)}))
+	m.put("incidentpart/"+mark+"/page-0", []byte(toJSON(object{"schema": 1, "made": told, "told": told, "adopted": make([]byte, 1<<12)})))
 	m = newMountOn(t, m.memory, m.memory, clock.NewManual(m.clock.Now()))
 	m.clock.Advance(time.Second)
 	eventually(t, "the keys counted", func() bool { return m.read("incidents/i")["as_of"] != nil })
@@ -142,7 +142,7 @@ func TestIncidentsCostARotationNothing(t *testing.T) {
 	for _, name := range []string{"acme", "beta", "other"} {
 		m.read("keys/" + name)
 	}
-	noErr(t, m.engineNow().incidents.Sweep(t.Context()))
+	stopOn(t, m.engineNow().incidents.Sweep(t.Context()))
 	m.engineNow().incidents.Stop()
 	counting.Reset()
 	if m.read("incidents/i"); counting.Total().All() != 0 {
@@ -176,11 +176,8 @@ func TestARotationThatFailsIsNoSuccessor(t *testing.T) {
 // as failures gets to the end of them, although it names only some at a time.
 func TestEachKeyWithoutASuccessorIsNamedInTime(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"retrievable": false})
-	for n := range 130 { // an incident remembers 100
-		m.key(fmt.Sprint("key-", n), nil)
-	}
+	m := mountWithRole(t, object{"retrievable": false})
+	m.numberedKeys(130) // an incident remembers 100
 	m.write("incidents/i", object{"role": "r", "mode": "replace"})
 	for left := 130; left > 0; {
 		m.sweepIncidents()
@@ -202,8 +199,7 @@ func TestEachKeyWithoutASuccessorIsNamedInTime(t *testing.T) {
 // place from those who were not told, nor these from the failures.
 func TestEachClientIsNamedUntilItWasTold(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.write("roles/hidden", object{"retrievable": false})
 	var all []string
 	for n := range 160 { // an incident remembers 100

@@ -125,7 +125,7 @@ func adopted(w *cutWorld) {
 // closedOnce checks that the incident is closed, and that it is kept.
 func closedOnce(w *cutWorld) {
 	next := w.another()
-	wantSome(w.t, "the incident", next.read("incidents/new"), object{"state": "closed", "close_reason": "a drill"})
+	wantValues(w.t, "the incident", next.read("incidents/new"), object{"state": "closed", "close_reason": "a drill"})
 	if ids := next.list("incidents/", nil); len(ids) != 1 {
 		w.t.Errorf("the incidents are %v", ids)
 	}

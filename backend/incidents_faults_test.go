@@ -100,13 +100,9 @@ func TestARepeatedCreationAnswersWhenTheKeyIsRefused(t *testing.T) {
 		close(goOn)
 	case <-aMoment():
 		close(goOn)
-		if code := <-second; code != "COMPROMISED" {
-			t.Errorf("the second request is answered when the key is %s", code)
-		}
+		wantEqual(t, "the key at the second answer", <-second, "COMPROMISED")
 	}
-	if code := <-first; code != "COMPROMISED" {
-		t.Errorf("the first request is answered when the key is %s", code)
-	}
+	wantEqual(t, "the key at the first answer", <-first, "COMPROMISED")
 }
 
 // TestAnIncidentOfWhichNobodyWasToldIsWorkedOn checks that an incident does its work even
@@ -119,7 +115,7 @@ func TestAnIncidentOfWhichNobodyWasToldIsWorkedOn(t *testing.T) {
 	m.write("incidents/another", object{"keys": "acme", "mode": "decide"})
 	m.list("incidents/", nil) // now the engine has cached which incidents there are
 	m.failsAt(storage, storetest.Fault{At: 1, Applied: true, Only: puts("incident/")}, "incidents/i", object{"keys": "acme", "mode": "replace"})
-	noErr(t, m.engineNow().incidents.Sweep(t.Context()))
+	stopOn(t, m.engineNow().incidents.Sweep(t.Context()))
 	m.wantCodes("COMPROMISED", leaked)
 }
 
@@ -161,7 +157,7 @@ func TestADeletedKeyStandsForNoOther(t *testing.T) {
 	// The decision is stored, but not what was done because of it.
 	m.failsAt(storage, storetest.Fault{At: 2, Only: puts("incident/")}, "incidents/i", object{"mode": "replace"})
 	m.remove("keys/acme")
-	noErr(t, m.engineNow().incidents.Sweep(t.Context()))
+	stopOn(t, m.engineNow().incidents.Sweep(t.Context()))
 	m.wantItems("the client of the other key knows nothing", "i", map[string]string{"ended": "passed", "told": "waiting", "adopted": "waiting"})
 	m.client("beta")
 	m.wantItems("after the other client has its key", "i", map[string]string{"told": "passed", "adopted": "passed"})
@@ -200,7 +196,7 @@ func TestASuccessorIsNoOldKey(t *testing.T) {
 	for verb, data := range map[string]object{
 		"rotate": {"overlap_period": 0}, "revoke": {"version": 2, "compromised": true, "rotate": true},
 	} {
-		m, leaked := acmeMount(t, nil)
+		m, leaked := mountWithAcme(t, nil)
 		m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
 		m.clock.Advance(time.Second)
 		successor := text(t, m.read("static-creds/acme")["api_key"])
@@ -225,12 +221,10 @@ func TestManyClientsAtOnceCostAnIncidentFewWrites(t *testing.T) {
 	m, storage := leakyMount(t)
 	m.role(nil)
 	const keys = 60
-	for i := range keys {
-		m.key(fmt.Sprint("key-", i), nil)
-	}
+	m.numberedKeys(keys)
 	m.write("incidents/i", object{"role": "r", "mode": "replace"})
 	for i := range keys {
-		m.read(fmt.Sprint("static-creds/key-", i))
+		m.read(fmt.Sprint("static-creds/k", i))
 	}
 	writes := 0
 	storage.After(func(op storetest.Op) {
@@ -254,7 +248,7 @@ func TestADamagedIncidentHoldsNothingUp(t *testing.T) {
 	m.role(nil)
 	m.key("acme", nil)
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
-	m.putRaw("incident/i", "{")
+	m.put("incident/i", []byte("{"))
 	next := m.reopen()
 	next.client("acme")
 	if v, _ := next.stored(next.keyID("acme")).Version(2); v.FirstReadTime.IsZero() || v.FirstUsedTime.IsZero() {

@@ -77,14 +77,14 @@ func TestALeapOfTheClockMakesNoOverlapLonger(t *testing.T) {
 
 	m := newMountOn(t, former.memory, former.memory, clock.NewManual(former.clock.Now().Add(time.Minute)))
 	m.clock.Jump(jump)
-	noErr(t, m.engineNow().tick(t.Context()))
+	stopOn(t, m.engineNow().tick(t.Context()))
 	eventually(t, "the other leaked key refused", func() bool { return m.code(leaked["replace"]) == "COMPROMISED" })
 	eventually(t, "the other incident done", func() bool { return m.read("incidents/replace")["state"] != "working" })
-	wantSome(t, "while the clock is wrong", m.read("incidents/rotate"), object{"state": "working"})
+	wantValues(t, "while the clock is wrong", m.read("incidents/rotate"), object{"state": "working"})
 	m.clock.Jump(-jump)
 	for range 4 {
 		m.clock.Advance(time.Minute)
-		noErr(t, m.engineNow().tick(t.Context()))
+		stopOn(t, m.engineNow().tick(t.Context()))
 	}
 	eventually(t, "the incident done", func() bool { return m.read("incidents/rotate")["state"] != "working" })
 	m.wantCodes("VALID", leaked["rotate"])
@@ -130,9 +130,9 @@ func TestUnreadableWebhooksLeaveNoClientWithoutAKey(t *testing.T) {
 				t.Error("no webhook was read")
 			}
 			storage.Heal()
-			noErr(t, m.engineNow().incidents.Sweep(t.Context()))
+			stopOn(t, m.engineNow().incidents.Sweep(t.Context()))
 			m.wantCodes("COMPROMISED", leaked)
-			wantSome(t, "the incident", m.read("incidents/i"), object{"successors": 1, "failed": 0})
+			wantValues(t, "the incident", m.read("incidents/i"), object{"successors": 1, "failed": 0})
 		})
 	}
 }
@@ -151,8 +151,8 @@ func TestAResumedIncidentTouchesNothingMadeSince(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m, leaked := acmeMount(t, object{"retrievable": false})
-			wantSome(t, "the incident", m.write("incidents/i", object{"role": "r", "mode": "replace"}), object{"failed": 1})
+			m, leaked := mountWithAcme(t, object{"retrievable": false})
+			wantValues(t, "the incident", m.write("incidents/i", object{"role": "r", "mode": "replace"}), object{"failed": 1})
 			m.clock.Jump(tt.before)
 			fresh := m.key("globex", nil)
 			m.clock.Jump(tt.after)
@@ -179,10 +179,10 @@ func TestAResumedIncidentEndsWhatFailed(t *testing.T) {
 		}
 	})
 	for _, ask := range []object{{"role": "r", "mode": "replace"}, {"action": "resume"}} {
-		wantSome(t, "the incident", m.write("incidents/i", ask), object{"failed": 1})
+		wantValues(t, "the incident", m.write("incidents/i", ask), object{"failed": 1})
 	}
 	m.wantCodes("COMPROMISED VALID", first, second)
 	broken.Store(false)
-	wantSome(t, "the resumed incident", m.write("incidents/i", object{"action": "resume"}), object{"failed": 0, "done": 2})
+	wantValues(t, "the resumed incident", m.write("incidents/i", object{"action": "resume"}), object{"failed": 0, "done": 2})
 	m.wantCodes("COMPROMISED COMPROMISED", first, second)
 }

@@ -17,8 +17,7 @@ import (
 // changes nothing.
 func TestBadIncidents(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.write("roles/empty", nil)
 	token := m.key("acme", nil)
 	m.write("incidents/known", object{"keys": "acme", "mode": "decide"})
@@ -61,8 +60,7 @@ func TestBadIncidents(t *testing.T) {
 // after it began. Keys are made and rotated while its work is paused.
 func TestAnIncidentTouchesNothingMadeLater(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m := mountWithRole(t, object{"overlap_period": "1h"})
 	const keys = 250
 	before := map[string]string{}
 	for i := range keys {
@@ -91,7 +89,7 @@ func TestAnIncidentTouchesNothingMadeLater(t *testing.T) {
 	}
 	later = append(later, m.key("made-later", nil))
 	m.write("incidents/all", object{"action": "resume"})
-	noErr(t, m.engineNow().incidents.Sweep(t.Context()))
+	stopOn(t, m.engineNow().incidents.Sweep(t.Context()))
 	for name, token := range before {
 		if name != removed {
 			m.wantCodes("COMPROMISED", token)
@@ -101,19 +99,15 @@ func TestAnIncidentTouchesNothingMadeLater(t *testing.T) {
 		m.wantCodes("VALID", token)
 	}
 	i := m.read("incidents/all")
-	wantSome(t, "the incident", i, object{"done": keys - 1, "successors": keys - 1 - 5, "failed": 0, "percent": 100})
+	wantValues(t, "the incident", i, object{"done": keys - 1, "successors": keys - 1 - 5, "failed": 0, "percent": 100})
 }
 
 // TestTwoIncidentsAtOnceOverTheSameKeys checks that each key gets at most one successor
 // from each incident, and that no leaked version stays accepted.
 func TestTwoIncidentsAtOnceOverTheSameKeys(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	var tokens []string
-	for i := range 40 {
-		tokens = append(tokens, m.key(fmt.Sprint("key-", i), nil))
-	}
+	m := mountWithRole(t, nil)
+	tokens := m.numberedKeys(40)
 	var all sync.WaitGroup
 	for _, id := range []string{"one", "two"} {
 		all.Go(func() { m.write("incidents/"+id, object{"role": "r", "mode": "replace"}) })
@@ -123,7 +117,7 @@ func TestTwoIncidentsAtOnceOverTheSameKeys(t *testing.T) {
 		m.wantCodes("COMPROMISED", token)
 	}
 	for i := range 40 {
-		k := m.stored(m.keyID(fmt.Sprint("key-", i)))
+		k := m.stored(m.keyID(fmt.Sprint("k", i)))
 		if active, ok := k.Active(); !ok || active.Number > 3 {
 			t.Errorf("%s has %d versions", k.Name, k.Latest())
 		}
@@ -134,7 +128,7 @@ func TestTwoIncidentsAtOnceOverTheSameKeys(t *testing.T) {
 // successor, because its role stores no keys and nobody could read it.
 func TestKeysThatNobodyCouldReadEndAllTheSame(t *testing.T) {
 	t.Parallel()
-	m, leaked := acmeMount(t, object{"retrievable": false})
+	m, leaked := mountWithAcme(t, object{"retrievable": false})
 	preview := toJSON(m.write("incidents/i", object{"keys": "acme", "mode": "replace", "dry_run": true})["would"])
 	wantSaid(t, "the dry run", preview, `"successor":false`, "rotate it, and hand over the key in the answer",
 		`"why":"no use in the last 24 hours is known"`)
@@ -161,7 +155,7 @@ func TestKeysThatNobodyCouldReadEndAllTheSame(t *testing.T) {
 	next := m.rotate("acme", nil)
 	told("after a rotation by hand", "waiting")
 	successor("after a rotation by hand", "2 <nil>")
-	wantSome(t, "resumed", m.write("incidents/i", object{"action": "resume"}), object{"failed": 0, "successors": 1})
+	wantValues(t, "resumed", m.write("incidents/i", object{"action": "resume"}), object{"failed": 0, "successors": 1})
 	m.wantCodes("VALID", next)
 	m.tell()
 	told("with the successor in use", "passed")
@@ -171,7 +165,7 @@ func TestKeysThatNobodyCouldReadEndAllTheSame(t *testing.T) {
 // wait for an overlap that it has ended itself, even if the clock was set back.
 func TestAnOverlapThatAnotherIncidentCutsShortHoldsNothingUp(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	m.write("incidents/first", object{"mode": "rotate", "keys": "acme", "overlap_period": "3h"})
 	m.write("incidents/worse", object{"mode": "end", "role": "r"})
 	m.clock.Jump(-time.Hour)
@@ -182,7 +176,7 @@ func TestAnOverlapThatAnotherIncidentCutsShortHoldsNothingUp(t *testing.T) {
 // key is gone, and not that its client has a new one.
 func TestNobodyHasTheKeyOfADeletedOne(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
 	m.ok(logical.DeleteOperation, "keys/acme", nil)
 	i := m.read("incidents/i")
@@ -195,16 +189,12 @@ func TestNobodyHasTheKeyOfADeletedOne(t *testing.T) {
 // commas, as an imported key may, and must not be divided.
 func TestTokensComeAsTheyArePasted(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	const brought = "aaQ9f,Qm2pL8vRt4,WnZ7cB3dZZ"
 	m.key("acme", object{"import_key": brought})
-	tokens := []string{brought}
-	for i := range 99 {
-		tokens = append(tokens, m.key(fmt.Sprint("key-", i), nil))
-	}
+	tokens := append([]string{brought}, m.numberedKeys(99)...)
 	opened := m.write("incidents/i", object{"tokens": strings.Join(tokens, "\r\n") + "\r\n", "mode": "end"})
-	wantSome(t, "100 tokens", opened, object{"versions": 100, "unknown_tokens": nil})
+	wantValues(t, "100 tokens", opened, object{"versions": 100, "unknown_tokens": nil})
 	m.wantCodes("COMPROMISED", brought)
 	// The playbook for keys in a log quotes this answer.
 	long := strings.Repeat("another-token\n", 1001)
@@ -212,7 +202,7 @@ func TestTokensComeAsTheyArePasted(t *testing.T) {
 	wantSaid(t, "1001 tokens", a.errText, "tokens must be a list of at most 1000 texts")
 	// On a single line, commas separate the tokens.
 	one, two := m.key("one", nil), m.key("two", nil)
-	wantSome(t, "two tokens on a line", m.write("incidents/two", object{"tokens": one + ", " + two, "mode": "end"}), object{"versions": 2})
+	wantValues(t, "two tokens on a line", m.write("incidents/two", object{"tokens": one + ", " + two, "mode": "end"}), object{"versions": 2})
 }
 
 // TestTheEdgeItemWaitsForEachVerifier checks that the item "edge" waits until every
@@ -220,7 +210,7 @@ func TestTokensComeAsTheyArePasted(t *testing.T) {
 // max_stale accepts nothing any more, and is not waited for.
 func TestTheEdgeItemWaitsForEachVerifier(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	follow := func(name string, at object) object {
 		at["verifier"], at["boot"], at["max_stale"] = name, "b", 600
 		return m.ok(logical.ReadOperation, "sync", at)
@@ -237,7 +227,7 @@ func TestTheEdgeItemWaitsForEachVerifier(t *testing.T) {
 	m.clock.Advance(11 * time.Minute)
 	m.wantItems("it is silent for longer than it may accept anything", "i", passes)
 	// That stays so after a restart, which forgets what each verifier has followed.
-	noErr(t, m.engineNow().incidents.Tick(t.Context()))
+	stopOn(t, m.engineNow().incidents.Tick(t.Context()))
 	follow("good", object{"epoch": good["epoch"], "seq": good["seq"]})
 	m.flush()
 	m.reopen().wantItems("after a restart", "i", passes)
@@ -252,10 +242,10 @@ func TestTheEdgeItemWaitsForEachVerifier(t *testing.T) {
 // "vault write keys=- <FILE", also from one that Windows has saved with a byte-order mark.
 func TestNamesOfAnIncidentMayComeAsAFile(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	m.key("globex", nil)
 	const file = "\ufeffacme\r\n\nglobex\n"
-	wantSome(t, "the incident", m.write("incidents/i", object{"keys": file, "mode": "replace"}), object{"successors": 2})
+	wantValues(t, "the incident", m.write("incidents/i", object{"keys": file, "mode": "replace"}), object{"successors": 2})
 	if noted := m.write("incidents/i", object{"keys": file, "action": "note"}); itemsOf(t, noted)["told"] != "passed" {
 		t.Errorf("after both were noted the checklist is %v", noted["checklist"])
 	}
@@ -266,8 +256,7 @@ func TestNamesOfAnIncidentMayComeAsAFile(t *testing.T) {
 // change. Nothing happens to any key then.
 func TestADecisionIgnoresNothing(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	acme, globex, other := m.key("acme", nil), m.key("globex", nil), m.key("other", nil)
 	m.write("incidents/i", object{"keys": "acme,globex", "mode": "decide"})
 	m.write("incidents/one", object{"tokens": other, "mode": "decide"})
@@ -289,14 +278,14 @@ func TestADecisionIgnoresNothing(t *testing.T) {
 	refused("i", object{"action": "note", "reason": "x", "force": true}, "force is for action=close")
 
 	decided := m.write("incidents/i", object{"keys": "globex,acme", "mode": "rotate", "overlap_period": "1h", "quiet_period": "2h", "reference": "T-1"})
-	wantSome(t, "decided", decided, object{"done": 2, "quiet_period": 7200, "reference": "T-1"})
+	wantValues(t, "decided", decided, object{"done": 2, "quiet_period": 7200, "reference": "T-1"})
 	// Whoever got no answer asks again. Asking for something else is no repetition.
 	same := object{"keys": "acme,globex", "mode": "rotate", "overlap_period": "1h"}
 	m.wantOnlyWarnings(m.request(logical.UpdateOperation, "incidents/i", join2(same, object{"reason": "another"})), "")
 	for _, other := range []object{{"overlap_period": "10m"}, {"quiet_period": "1h"}, {"overlap_scopes": ""}} {
 		m.refused(badStatus, logical.UpdateOperation, "incidents/i", join2(same, other), "was decided before")
 	}
-	wantSome(t, "a note", m.write("incidents/i", object{"action": "note", "reason": "x", "reference": "T-2"}), object{"reference": "T-2"})
+	wantValues(t, "a note", m.write("incidents/i", object{"action": "note", "reason": "x", "reference": "T-2"}), object{"reference": "T-2"})
 }
 
 // TestALeakPromotesNoKeyThatNobodyCanClaim checks what takes the place of a leaked version if the
@@ -355,7 +344,7 @@ func TestALeakPromotesNoKeyThatNobodyCanClaim(t *testing.T) {
 // although it goes on asking.
 func TestTheEdgeItemWaitsForProgramsWithoutAName(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	ask := func() { m.write("lookup", object{"key_ids": m.keyID("acme")}) }
 	ask()
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
@@ -373,7 +362,7 @@ func TestTheEdgeItemWaitsForProgramsWithoutAName(t *testing.T) {
 func TestARotationCanBeClosedOnceItsOldVersionsHaveEnded(t *testing.T) {
 	t.Parallel()
 	for _, affected := range []object{{"keys": "acme,globex"}, {"role": "r"}} {
-		m, _ := acmeMount(t, object{"overlap_period": "1h"})
+		m, _ := mountWithAcme(t, object{"overlap_period": "1h"})
 		m.key("globex", nil)
 		m.write("incidents/i", join2(affected, object{"mode": "rotate", "overlap_period": "3h"}))
 		closing := object{"action": "close", "force": true, "reason": "a drill"}
@@ -393,7 +382,7 @@ func TestARotationCanBeClosedOnceItsOldVersionsHaveEnded(t *testing.T) {
 func TestTheEdgeItemWaitsAfterAnEarlyEnd(t *testing.T) {
 	t.Parallel()
 	for minutes, want := range map[time.Duration]string{0: "waived", 8: "waived", 9: "passed"} {
-		m, _ := acmeMount(t, nil)
+		m, _ := mountWithAcme(t, nil)
 		m.write("incidents/i", object{"keys": "acme", "mode": "rotate", "overlap_period": "3h"})
 		m.clock.Advance(59 * time.Minute)
 		m.write("lookup", object{"key_ids": m.keyID("acme")})

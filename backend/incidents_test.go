@@ -34,14 +34,14 @@ func itemsOf(t tester, incident object) map[string]string {
 // left until nobody has to do anything.
 func TestALeakedKeyIsReplacedWhenTheCreationAnswers(t *testing.T) {
 	t.Parallel()
-	m, leaked := acmeMount(t, object{"overlap_period": "1h", "rollback_window": "24h"})
+	m, leaked := mountWithAcme(t, object{"overlap_period": "1h", "rollback_window": "24h"})
 	m.rotate("acme", nil) // the leaked version is still accepted
 	current := text(t, m.read("static-creds/acme")["api_key"])
 	m.tell()
 
 	opened := m.write("incidents/leak-1", object{"tokens": []any{leaked, current}, "mode": "replace", "reason": "in a public repository", "reference": "SEC-12"})
 	m.wantCodes("COMPROMISED COMPROMISED", leaked, current)
-	wantSome(t, "the answer", opened, object{"state": "waiting", "versions": 2, "successors": 1})
+	wantValues(t, "the answer", opened, object{"state": "waiting", "versions": 2, "successors": 1})
 	want := map[string]string{"ended": "passed", "edge": "passed", "told": "waiting", "adopted": "waiting", "quiet": "waiting"}
 	if got := itemsOf(t, m.read("incidents/leak-1")); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("the checklist is %v, want %v", got, want)
@@ -64,13 +64,13 @@ func TestALeakedKeyIsReplacedWhenTheCreationAnswers(t *testing.T) {
 	m.wantItems("5h after the old key was tried", "leak-1", map[string]string{"quiet": "waiting"})
 	m.pass(20 * time.Hour)
 	m.engineTick()
-	wantSome(t, "in the end", m.read("incidents/leak-1"), object{"state": "completed"})
-	wantSome(t, "closed", m.write("incidents/leak-1", object{"action": "close"}), object{"state": "closed"})
+	wantValues(t, "in the end", m.read("incidents/leak-1"), object{"state": "completed"})
+	wantValues(t, "closed", m.write("incidents/leak-1", object{"action": "close"}), object{"state": "closed"})
 	m.answers(http.StatusBadRequest, logical.UpdateOperation, "incidents/leak-1", object{"action": "note", "reason": "x"})
 }
 
 // engineTick does the periodic work of incidents.
 func (m *mount) engineTick() {
 	m.t.Helper()
-	noErr(m.t, m.engineNow().incidents.Tick(m.t.Context()))
+	stopOn(m.t, m.engineNow().incidents.Tick(m.t.Context()))
 }

@@ -36,7 +36,7 @@ func TestASecondIncidentWaitsForTheSameOverlap(t *testing.T) {
 		"its name":       func(string) object { return object{"keys": "acme"} },
 		"its role":       func(string) object { return object{"role": "r"} },
 	} {
-		m, leaked := acmeMount(t, object{"overlap_period": "1h"})
+		m, leaked := mountWithAcme(t, object{"overlap_period": "1h"})
 		open := func(id, overlap string) object {
 			return m.write("incidents/"+id, join2(about(leaked), object{"mode": "rotate", "overlap_period": overlap, "quiet_period": "1s"}))
 		}
@@ -44,7 +44,7 @@ func TestASecondIncidentWaitsForTheSameOverlap(t *testing.T) {
 		if would := m.write("incidents/two", join2(about(leaked), object{"mode": "rotate", "overlap_period": "5m", "dry_run": true}))["would"]; len(list(t, would)) != 1 {
 			t.Errorf("%s: a leaked key that is accepted does not count: %v", name, would)
 		}
-		wantSome(t, name, open("two", "5m"), object{"done": 1})
+		wantValues(t, name, open("two", "5m"), object{"done": 1})
 		for _, id := range []string{"one", "two"} {
 			wantSaid(t, name, evidenceOfItem(t, m.read("incidents/"+id), "ended"), "accepted until "+clock.Stamp(m.clock.Now().Add(5*time.Minute)))
 		}
@@ -66,7 +66,7 @@ func TestASecondIncidentWaitsForTheSameOverlap(t *testing.T) {
 // would accept it for longer.
 func TestALongerOverlapChangesNothing(t *testing.T) {
 	t.Parallel()
-	m, leaked := acmeMount(t, object{"overlap_period": "1h"})
+	m, leaked := mountWithAcme(t, object{"overlap_period": "1h"})
 	m.write("incidents/one", object{"mode": "rotate", "overlap_period": "5m", "tokens": leaked})
 	events := len(m.stored(m.keyID("acme")).History)
 	m.write("incidents/two", object{"mode": "rotate", "overlap_period": "1h", "tokens": leaked})
@@ -83,7 +83,7 @@ func TestALongerOverlapChangesNothing(t *testing.T) {
 func TestEachIncidentSeesWhoTriesTheKey(t *testing.T) {
 	t.Parallel()
 	for name, first := range map[string]string{"the first has ended it": "replace", "the second has": "decide"} {
-		m, leaked := acmeMount(t, nil)
+		m, leaked := mountWithAcme(t, nil)
 		about := object{"tokens": leaked, "mode": first, "quiet_period": "8s"}
 		if first == "decide" {
 			delete(about, "quiet_period")
@@ -117,7 +117,7 @@ func TestReplaceAfterEndMakesAKey(t *testing.T) {
 		"keys":   func(string) object { return object{"keys": "acme"} },
 	} {
 		for _, reason := range []string{"a leak", "the contract has ended"} {
-			m, leaked := acmeMount(t, nil)
+			m, leaked := mountWithAcme(t, nil)
 			if reason == "a leak" {
 				m.write("incidents/one", object{"tokens": leaked, "mode": "end"})
 			} else {
@@ -147,7 +147,7 @@ func TestReplaceAfterEndMakesAKey(t *testing.T) {
 // has the current one, and no longer counts a client whose new key has leaked as well.
 func TestClientsNeedTheCurrentKey(t *testing.T) {
 	t.Parallel()
-	m, leaked := acmeMount(t, object{"overlap_period": "1h"})
+	m, leaked := mountWithAcme(t, object{"overlap_period": "1h"})
 	m.rotate("acme", nil)
 	m.write("incidents/one", object{"tokens": leaked, "mode": "replace"})
 	waits, passes := map[string]string{"told": "waiting", "adopted": "waiting"}, map[string]string{"told": "passed", "adopted": "passed"}
@@ -177,7 +177,7 @@ func TestWhoReplacesAKeyTwiceIsWarned(t *testing.T) {
 		{"incidents/", object{"role": "r", "mode": "replace"}},
 		{"revoke/acme", revoke},
 	} {
-		m, _ := acmeMount(t, nil)
+		m, _ := mountWithAcme(t, nil)
 		ask := func(id string, more object) string {
 			path := tt.path
 			if path == "incidents/" {
@@ -190,9 +190,7 @@ func TestWhoReplacesAKeyTwiceIsWarned(t *testing.T) {
 			t.Errorf("the first one is warned: %s", said)
 		}
 		if tt.path == "incidents/" {
-			if said := ask("one", nil); said != "" {
-				t.Errorf("who repeats the request is warned: %s", said)
-			}
+			wantEqual(t, "warnings of a repeated request", ask("one", nil), "")
 			wantSaid(t, "a dry run of the second one", ask("two", object{"dry_run": true}), "another one")
 		}
 		wantSaid(t, fmt.Sprint(tt.path, tt.data), ask("two", nil), "another one")
@@ -210,7 +208,7 @@ func TestAnIncidentNoticesAnEarlyEnd(t *testing.T) {
 		"deleted":                   func(m *mount) { m.remove("keys/acme") },
 		"ended by time":             func(m *mount) { m.clock.Advance(time.Hour) },
 	} {
-		m, _ := acmeMount(t, object{"overlap_period": "1h"})
+		m, _ := mountWithAcme(t, object{"overlap_period": "1h"})
 		m.write("incidents/one", object{"keys": "acme", "mode": "rotate", "overlap_period": "1h"})
 		m.wantItems("before that", "one", map[string]string{"ended": "waiting", "edge": "waiting"})
 		m.clock.Advance(time.Minute)
@@ -226,7 +224,7 @@ func TestAnIncidentNoticesAnEarlyEnd(t *testing.T) {
 // incident names the person and waits for the new end, also after a crash.
 func TestWhoExtendsALeakedVersionIsWarned(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, object{"overlap_period": "1h", "max_overlap_period": "24h"})
+	m, _ := mountWithAcme(t, object{"overlap_period": "1h", "max_overlap_period": "24h"})
 	m.key("other", nil)
 	m.rotate("other", nil)
 	for id, overlap := range map[string]string{"one": "10m", "two": "20m"} {
@@ -285,7 +283,7 @@ func (m *mount) interrupted() *mount {
 // sweepIncidents does all the work that there is for incidents, and what a tick does.
 func (m *mount) sweepIncidents() {
 	m.t.Helper()
-	noErr(m.t, m.engineNow().incidents.Sweep(m.t.Context()))
+	stopOn(m.t, m.engineNow().incidents.Sweep(m.t.Context()))
 	m.engineTick()
 }
 
@@ -324,7 +322,7 @@ func TestAnIncidentThatIsClosedAtOnceWasCompleted(t *testing.T) {
 	m.client("acme")
 	m.clock.Advance(11 * time.Second)
 	closed := m.write("incidents/i", object{"action": "close"})
-	wantSome(t, "closed", closed, object{"state": "closed", "completed_time": clock.Stamp(m.clock.Now())})
+	wantValues(t, "closed", closed, object{"state": "closed", "completed_time": clock.Stamp(m.clock.Now())})
 	b.wait(t, "the completion", func(p arrival) bool { return p.kind == "incident.completed" })
 }
 
@@ -334,9 +332,7 @@ func TestARestartChangesNoTimeline(t *testing.T) {
 	t.Parallel()
 	m, storage := leakyMount(t)
 	m.role(nil)
-	for n := range 110 {
-		m.key(fmt.Sprint("key-", n), nil)
-	}
+	m.numberedKeys(110)
 	storage.Inject(storetest.Fault{At: 105, Rest: true, Only: puts("key/")})
 	m.write("incidents/i", object{"role": "r", "mode": "replace"})
 	if err := m.engineNow().incidents.Work(t.Context(), "i", 0); err == nil {
@@ -345,7 +341,7 @@ func TestARestartChangesNoTimeline(t *testing.T) {
 	next := m.interrupted()
 	next.sweepIncidents()
 	i := next.read("incidents/i")
-	wantSome(t, "the incident", i, object{"successors": 110})
+	wantValues(t, "the incident", i, object{"successors": 110})
 	wantSaid(t, "the timeline", toJSON(i["timeline"]), `110 versions of 110 keys"`)
 }
 
@@ -353,7 +349,7 @@ func TestARestartChangesNoTimeline(t *testing.T) {
 // a key ended that was deleted since.
 func TestADeletedKeyOfARoleHasEndedLate(t *testing.T) {
 	t.Parallel()
-	m, _ := acmeMount(t, nil)
+	m, _ := mountWithAcme(t, nil)
 	m.write("incidents/i", object{"role": "r", "mode": "rotate", "overlap_period": "1h", "quiet_period": "30m"})
 	m.clock.Advance(40 * time.Minute)
 	m.write("lookup", object{"key_ids": m.keyID("acme")}) // by a program that may remember the answer
@@ -368,8 +364,7 @@ func TestADeletedKeyOfARoleHasEndedLate(t *testing.T) {
 // expire_time, unless that is prolonged.
 func TestNobodyWaitsForAKeyThatIsOver(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.key("acme", object{"expire_time": clock.Stamp(m.clock.Now().Add(time.Hour))})
 	m.write("incidents/i", object{"keys": "acme", "mode": "replace"})
 	m.wantItems("before the end", "i", map[string]string{"told": "waiting", "adopted": "waiting"})

@@ -53,8 +53,7 @@ func (m *mount) inventoryOf(data object) map[string]object {
 
 func TestInventoryTellsWhatEachKeyTells(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"overlap_period": "1h", "rollback_window": "2h"})
+	m := mountWithRole(t, object{"overlap_period": "1h", "rollback_window": "2h"})
 	m.write("roles/auto", object{"rotation_period": "24h", "overlap_period": "1h"})
 	m.write("roles/stopped", object{})
 	m.write("roles/aged", object{"version_ttl": "30m", "overlap_period": "10m"})
@@ -91,11 +90,11 @@ func TestInventoryTellsWhatEachKeyTells(t *testing.T) {
 				accepted = append(accepted, number(t, v[fieldVersion]))
 			}
 		}
-		wantSome(t, name, row, object{fieldState: want[name], "accepted_versions": accepted})
+		wantValues(t, name, row, object{fieldState: want[name], "accepted_versions": accepted})
 		for _, field := range []string{
 			fieldKeyID, fieldRole, fieldState, fieldEnabled, "imported", "created_time", fieldCreatedBy, fieldExpireTime, "current_version", fieldLastRotation, fieldNextRotation, fieldScopes, fieldMetadata,
 		} {
-			wantSome(t, name+" beside the key", row, object{field: key[field]})
+			wantValues(t, name+" beside the key", row, object{field: key[field]})
 		}
 		for field := range row {
 			if key[field] == nil && field != "planned" && field != "accepted_versions" && field != "collected" && field != "current_imported" {
@@ -104,15 +103,15 @@ func TestInventoryTellsWhatEachKeyTells(t *testing.T) {
 		}
 	}
 	// A key that was imported with another one beside it is at version 2 before its first rotation.
-	wantSome(t, "a key of the engine", all["acme"], object{"current_imported": nil})
-	wantSome(t, "an imported key", all["brought"], object{"current_imported": true, "current_version": 2})
+	wantValues(t, "a key of the engine", all["acme"], object{"current_imported": nil})
+	wantValues(t, "an imported key", all["brought"], object{"current_imported": true, "current_version": 2})
 	m.rotate("brought", nil)
-	wantSome(t, "after the rotation", m.inventoryOf(nil)["brought"], object{"current_imported": false, "imported": true})
+	wantValues(t, "after the rotation", m.inventoryOf(nil)["brought"], object{"current_imported": false, "imported": true})
 }
 
 func TestInventoryPagesHaveEachKeyOnce(t *testing.T) {
 	t.Parallel()
-	m, counting := countedMount(t)
+	m, counting := mountThatCounts(t, nil)
 	want := map[string][]string{}
 	for role, n := range map[string]int{"empty": 0, "few": 3, "some": 150, "large": 3000} {
 		m.write("roles/"+role, nil)
@@ -123,7 +122,7 @@ func TestInventoryPagesHaveEachKeyOnce(t *testing.T) {
 				items = append(items, object{fieldName: name, fieldRole: role, fieldImportKey: "legacy-key-of-" + name})
 				want[role] = append(want[role], name)
 			}
-			wantSome(t, "the import", m.write("import", object{fieldBatchInput: items}), object{"failed": 0})
+			wantValues(t, "the import", m.write("import", object{fieldBatchInput: items}), object{"failed": 0})
 		}
 	}
 	for range 40 {
@@ -166,11 +165,8 @@ func TestInventoryPagesHaveEachKeyOnce(t *testing.T) {
 
 func TestInventoryGoesOnWhereAKeyIsGone(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
-	for i := range 20 {
-		m.key(fmt.Sprint("k", i), nil)
-	}
+	m := mountWithRole(t, nil)
+	m.numberedKeys(20)
 	rows, next := m.inventory(object{"limit": 10})
 	for _, row := range rows {
 		m.remove("keys/" + text(t, row[fieldName]))
@@ -183,8 +179,7 @@ func TestInventoryGoesOnWhereAKeyIsGone(t *testing.T) {
 
 func TestInventoryShowsDamagedKeysAndGoesOn(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	for _, name := range []string{"a", "b", "c"} {
 		m.key(name, nil)
 	}
@@ -201,8 +196,7 @@ func TestInventoryShowsDamagedKeysAndGoesOn(t *testing.T) {
 
 func TestInventoryTellsTheUseOfKeys(t *testing.T) {
 	t.Parallel()
-	m, counting := countedMount(t)
-	m.role(object{"overlap_period": "1h"})
+	m, counting := mountThatCounts(t, object{"overlap_period": "1h"})
 	old := map[string]string{}
 	unused := map[string]bool{}
 	for i := range 30 {
@@ -220,9 +214,7 @@ func TestInventoryTellsTheUseOfKeys(t *testing.T) {
 	m.code(old["k02"])
 	counting.Reset()
 	all := m.inventoryOf(object{fieldUse: "true"})
-	if n := counting.Under("usage/").Get; n != 1 {
-		t.Errorf("the use of 30 keys on one page takes %d reads", n)
-	}
+	wantEqual(t, "reads for the use of 30 keys on one page", counting.Under("usage/").Get, 1)
 	for name, row := range all {
 		want := any("2026-01-05T00:00:00Z")
 		switch {
@@ -235,10 +227,10 @@ func TestInventoryTellsTheUseOfKeys(t *testing.T) {
 		if name == "k01" {
 			health = m.read("rollovers/k01")["health"]
 		}
-		wantSome(t, name, row, object{"last_used_time": want, "health": health})
+		wantValues(t, name, row, object{"last_used_time": want, "health": health})
 	}
 	for _, row := range m.inventoryOf(nil) {
-		wantSome(t, "unasked", row, object{"last_used_time": nil, "health": nil})
+		wantValues(t, "unasked", row, object{"last_used_time": nil, "health": nil})
 	}
 }
 
@@ -264,14 +256,13 @@ func TestInventoryRefusesBadInput(t *testing.T) {
 // of an older plugin.
 func TestAKeyKeepsWhoHasMadeIt(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{fieldScopes: []any{"a", "b"}})
+	m := mountWithRole(t, object{fieldScopes: []any{"a", "b"}})
 	m.key("acme", object{fieldScopes: []any{"a"}})
 	m.write("import", object{fieldBatchInput: []any{object{fieldName: "globex", fieldRole: "r", fieldImportKey: "legacy-token-0123456789"}}})
 	made := func(when, name string, by, id any) {
 		t.Helper()
-		wantSome(t, when, m.inventoryOf(nil)[name], object{fieldCreatedBy: by})
-		wantSome(t, when, m.read("keys/"+name), object{fieldCreatedBy: by, fieldCreatedByID: id})
+		wantValues(t, when, m.inventoryOf(nil)[name], object{fieldCreatedBy: by})
+		wantValues(t, when, m.read("keys/"+name), object{fieldCreatedBy: by, fieldCreatedByID: id})
 	}
 	older := func(k *keyring.Key, _ *role.Role, _ time.Time) (*keyring.Key, error) {
 		k = k.Clone()
@@ -290,15 +281,12 @@ func TestAKeyKeepsWhoHasMadeIt(t *testing.T) {
 	}
 	made("after many changes", "acme", "token-tester", "entity-1")
 	made("if nothing says it any more", "globex", nil, nil)
-	if scopes := fmt.Sprint(m.inventoryOf(nil)["acme"][fieldScopes], m.inventoryOf(nil)["globex"][fieldScopes]); scopes != "[a] [a b]" {
-		t.Errorf("the scopes are %s", scopes)
-	}
+	wantEqual(t, "the scopes", fmt.Sprint(m.inventoryOf(nil)["acme"][fieldScopes], m.inventoryOf(nil)["globex"][fieldScopes]), "[a] [a b]")
 }
 
 func TestInventoryFiltersByMetadata(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.write("roles/other", object{})
 	m.key("main", object{fieldMetadata: object{"tenant": "c1", "tariff": "gold"}})
 	m.key("longer", object{fieldMetadata: object{"tenant": "c10", "tariff": "gold"}})

@@ -17,15 +17,12 @@ import (
 // and why, by a write or a patch. A request that does not change it records nothing.
 func TestHistorySaysWhoWasDisabledAndWhy(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(object{"scopes": []any{"read"}})
+	m := mountWithRole(t, object{"scopes": []any{"read"}})
 	m.ok(logical.UpdateOperation, "keys/acme", object{"role": "r", "reason": "contract 4711"})
 	last := func(want string) {
 		t.Helper()
 		e := m.transitions("acme")[0]
-		if got := fmt.Sprint(e["type"], ": ", e["detail"], " because ", e["reason"]); got != want {
-			t.Errorf("the history says %q, want %q", got, want)
-		}
+		wantEqual(t, "the history", fmt.Sprint(e["type"], ": ", e["detail"], " because ", e["reason"]), want)
 	}
 	if h := toJSON(m.read("history/acme")); strings.Count(h, "contract 4711") != 3 {
 		t.Errorf("after the creation the history is %s", h)
@@ -47,13 +44,12 @@ func TestHistorySaysWhoWasDisabledAndWhy(t *testing.T) {
 // disabled.
 func TestADisabledRoleSaysByWhomAndWhy(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.write("roles/r", object{"enabled": false, "reason": "the log was public"})
 	m.wantWarning(m.request(logical.UpdateOperation, "roles/r", object{"overlap_period": "1h", "reason": "another one"}), "reason is not recorded")
-	wantSome(t, "the disabled role", m.read("roles/r"), object{"disabled_by": m.display, "disabled_time": clock.Stamp(epoch), "disabled_reason": "the log was public"})
+	wantValues(t, "the disabled role", m.read("roles/r"), object{"disabled_by": m.display, "disabled_time": clock.Stamp(epoch), "disabled_reason": "the log was public"})
 	m.write("roles/r", object{"enabled": true})
-	wantSome(t, "the enabled role", m.read("roles/r"), object{"disabled_by": nil})
+	wantValues(t, "the enabled role", m.read("roles/r"), object{"disabled_by": nil})
 }
 
 // TestAKeyWhoseVersionsWereAllEndedSaysSo checks that ended shows that all versions of a
@@ -70,20 +66,19 @@ func TestAKeyWhoseVersionsWereAllEndedSaysSo(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMount(t)
-			m.role(object{"version_ttl": "48h"})
+			m := mountWithRole(t, object{"version_ttl": "48h"})
 			v1 := text(t, m.write("keys/acme", declared)["api_key"])
 			v2 := m.rotate("acme", nil)
 			for _, data := range end {
 				m.ok(logical.UpdateOperation, "keys/acme", declared)
-				wantSome(t, "while a version is accepted", m.read("keys/acme"), object{"ended": false})
+				wantValues(t, "while a version is accepted", m.read("keys/acme"), object{"ended": false})
 				m.write("revoke/acme", data)
 			}
 			if end == nil {
 				m.clock.Advance(48 * time.Hour)
 			}
 			codes := m.code(v1) + " " + m.code(v2)
-			wantSome(t, "the key", m.read("keys/acme"), object{"ended": true, "enabled": true})
+			wantValues(t, "the key", m.read("keys/acme"), object{"ended": true, "enabled": true})
 			m.refused(badStatus, logical.UpdateOperation, "keys/acme", declared, "ended", "rotate/acme")
 			m.ok(logical.PatchOperation, "keys/acme", object{"ended": true, "custom_metadata": object{"a": "b"}})
 			m.wantCodes(codes, v1, v2)
@@ -92,8 +87,7 @@ func TestAKeyWhoseVersionsWereAllEndedSaysSo(t *testing.T) {
 			m.refused(badStatus, logical.UpdateOperation, "keys/acme", object{"ended": true}, "ended", "revoke/acme")
 		})
 	}
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.refused(badStatus, logical.UpdateOperation, "keys/new", object{"role": "r", "ended": true}, "ended")
 }
 
@@ -101,8 +95,7 @@ func TestAKeyWhoseVersionsWereAllEndedSaysSo(t *testing.T) {
 // a key for accepted says that its role is disabled.
 func TestAKeyThatItsRoleDisablesIsNotHandedOutInSilence(t *testing.T) {
 	t.Parallel()
-	m := newMount(t)
-	m.role(nil)
+	m := mountWithRole(t, nil)
 	m.key("acme", object{"enabled": false})
 	m.write("roles/r", object{"enabled": false})
 	for _, write := range []struct {
