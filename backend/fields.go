@@ -90,10 +90,7 @@ func always(f *framework.FieldSchema) *framework.FieldSchema {
 }
 
 // required marks a field without which a request is always refused.
-func required(f *framework.FieldSchema) *framework.FieldSchema {
-	f.Required = true
-	return f
-}
+var required = always
 
 // join returns all fields of some sets. If two have the same name, the later one is used.
 func join(sets ...fields) fields {

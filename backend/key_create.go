@@ -14,12 +14,16 @@ import (
 
 func (b *Backend) createError(err error, roleName string) error {
 	if errors.Is(err, lifecycle.ErrNoRole) {
-		if !redact.MayQuote(roleName) {
-			return badInput("role does not exist: create it with roles/<name>")
-		}
-		return badInput("role %q does not exist: create it with roles/%s", roleName, roleName)
+		return createRoleFirst(roleName)
 	}
 	return err
+}
+
+func createRoleFirst(name string) error {
+	if !redact.MayQuote(name) {
+		return badInput("role does not exist: create it with roles/<name>")
+	}
+	return badInput("role %q does not exist: create it with roles/%s", name, name)
 }
 
 // keySpec returns the new key that a request describes, checked against its role.
@@ -34,16 +38,12 @@ func (b *Backend) keySpec(ctx context.Context, c *call) (lifecycle.Spec, error) 
 	if err := checkName(fieldRole, spec.Role); err != nil {
 		return spec, err
 	}
-	r, err := c.store.Role(ctx, spec.Role)
+	r, err := c.existingRole(ctx, spec.Role, createRoleFirst)
 	if err != nil {
 		return spec, err
 	}
-	if r == nil {
-		return spec, b.createError(lifecycle.ErrNoRole, spec.Role)
-	}
 	if c.has(fieldScopes) {
-		scopes := c.list(fieldScopes)
-		spec.Scopes = &scopes
+		spec.Scopes = new(c.list(fieldScopes))
 	}
 	if err := checkKey(r, spec.Scopes, spec.BoundCIDRs, spec.CustomMetadata); err != nil {
 		return spec, err

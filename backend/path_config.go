@@ -98,10 +98,7 @@ func (b *Backend) writeConfig(ctx context.Context, c *call) (*logical.Response, 
 		if c.has(fieldEvidenceRetention) || c.reset(fieldEvidenceRetention) {
 			conf.EvidenceRetention = c.duration(fieldEvidenceRetention)
 		}
-		switch {
-		case c.reset(fieldClientNetworks):
-			conf.ClientNetworks = store.NetworksMasked
-		case c.has(fieldClientNetworks):
+		if c.has(fieldClientNetworks) || c.reset(fieldClientNetworks) {
 			conf.ClientNetworks = c.text(fieldClientNetworks)
 		}
 		if c.has(fieldSite) || c.reset(fieldSite) {

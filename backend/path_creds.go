@@ -32,12 +32,9 @@ leases.`,
 
 func (b *Backend) readCreds(ctx context.Context, c *call) (*logical.Response, error) {
 	name := c.text(fieldRole)
-	r, err := c.store.Role(ctx, name)
+	r, err := c.existingRole(ctx, name, noRole)
 	if err != nil {
 		return nil, err
-	}
-	if r == nil {
-		return nil, noRole(name)
 	}
 	cause, err := c.cause()
 	if err != nil {

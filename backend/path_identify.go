@@ -93,15 +93,13 @@ func (b *Backend) identify(ctx context.Context, c *call) (*logical.Response, err
 			c.warn(fmt.Sprintf("role %q is disabled: all its keys are refused until enabled=true at roles/%s", k.Role, k.Role))
 		}
 		verified = answerOf(k, verdict, now)
+		id.Remedy = remedyOf(s.OfAccepted())
 		if verdict.Code == record.CodeForbiddenSource && !query.SourceIP.IsValid() {
 			c.warn("the key is bound to addresses: give the source_ip of a request to learn how it is answered")
-			id.Remedy = remedyOf(s.OfAccepted())
 		} else if verdict.Code != record.CodeValid && k.Deleted.IsZero() {
 			lacks := missingScopes(verdict.Scopes, query.Scopes)
 			one := s.Judge(refusals.Refusal{Code: verdict.Code, Version: verdict.Version, SourceIP: query.SourceIP, Scopes: lacks, Last: now})
 			id.Remedy, id.Decision = remedyOf(one.Advice), decisionOf(&one)
-		} else {
-			id.Remedy = remedyOf(s.OfAccepted())
 		}
 	} else {
 		c.warn("the api_key has the id of this key and none of its secrets: it is mistyped, cut off, made up, or of a version that is forgotten")

@@ -143,15 +143,11 @@ func (c *call) checkSettings(k *keyring.Key, r *role.Role) error {
 	if err != nil {
 		return err
 	}
-	scopes := r.Scopes
-	if k.Scopes != nil {
-		scopes = *k.Scopes
-	}
 	for _, f := range []struct {
 		field string
 		same  bool
 	}{
-		{fieldScopes, sameSet(c.list(fieldScopes), scopes)},
+		{fieldScopes, sameSet(c.list(fieldScopes), scopesOf(k, r))},
 		{fieldBoundCIDRs, sameSet(c.list(fieldBoundCIDRs), k.BoundCIDRs)},
 		{fieldMetadata, maps.Equal(c.pairs(fieldMetadata), k.CustomMetadata)},
 		{fieldEnabled, c.flag(fieldEnabled) == !k.Disabled},

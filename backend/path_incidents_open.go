@@ -170,12 +170,8 @@ func (c *call) affectedRole(ctx context.Context, i *incident.Incident) (*affecte
 	if err := checkName(fieldRole, name); err != nil {
 		return nil, err
 	}
-	r, err := c.store.Role(ctx, name)
-	if err != nil {
+	if _, err := c.existingRole(ctx, name, noRole); err != nil {
 		return nil, err
-	}
-	if r == nil {
-		return nil, noRole(name)
 	}
 	ids, _, err := c.store.SomeMembers(ctx, name, 1)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/incident"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
@@ -107,9 +108,7 @@ func (c *call) previewUse(ctx context.Context, k *keyring.Key, r *role.Role, now
 	sources := map[string]bool{}
 	for _, number := range row.Versions {
 		for name, s := range use[number].Sources {
-			if s.LastUsed.After(row.Used) {
-				row.Used = s.LastUsed
-			}
+			row.Used = clock.Later(row.Used, s.LastUsed)
 			if s.Count > 0 && now.Sub(s.LastUsed) < lately {
 				sources[name] = true
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
 
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/rollover"
@@ -291,9 +292,7 @@ func (inv *inventory) addUse(ctx context.Context) {
 			row.Unread = true
 		}
 		for _, v := range use {
-			if used := v.Used(); used.After(row.Used) {
-				row.Used = used
-			}
+			row.Used = clock.Later(row.Used, v.Used())
 		}
 		if all := rollover.Judge(row.key, inv.watch.Known(id, use), inv.now); len(all) > 0 {
 			row.Health = string(all[0].Report.Status)

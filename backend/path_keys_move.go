@@ -14,7 +14,6 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/jobs"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
@@ -26,7 +25,7 @@ var errMovedMeanwhile = errors.New("the key was moved at the same time")
 // mayMove reports whether the request can move a key to another role. One that creates or imports a
 // key cannot: if it were repeated later, it would undo a move.
 func (c *call) mayMove() bool {
-	return c.req.Operation != logical.CreateOperation && !c.has(fieldImportKey) && !c.has(fieldImportSHA256)
+	return c.req.Operation != logical.CreateOperation && !c.imports()
 }
 
 // targetRole returns the role to which the request moves k. The caller holds the locks of both roles.
@@ -36,12 +35,9 @@ func (b *Backend) targetRole(ctx context.Context, c *call, k *keyring.Key) (*rol
 	if err := checkName(fieldRole, name); err != nil {
 		return nil, err
 	}
-	to, err := c.store.Role(ctx, name)
+	to, err := c.existingRole(ctx, name, createRoleFirst)
 	if err != nil {
 		return nil, err
-	}
-	if to == nil {
-		return nil, b.createError(lifecycle.ErrNoRole, name)
 	}
 	open, err := c.incidents.Unclosed(ctx)
 	if err != nil {

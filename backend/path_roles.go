@@ -35,31 +35,26 @@ type roleField struct {
 	reset func(*role.Role, *role.Role)
 }
 
-func roleText(description string, at func(*role.Role) *string) roleField {
+// roleValue is a field that is shown as it is stored. get reads it from a request.
+func roleValue[T any](schema *framework.FieldSchema, get func(*call, string) T, at func(*role.Role) *T) roleField {
 	return roleField{
-		schema: byDefault(textField(description), *at(role.New(""))),
+		schema: byDefault(schema, *at(role.New(""))),
 		read:   func(r *role.Role) any { return *at(r) },
-		write:  func(c *call, f string, r *role.Role) { *at(r) = c.text(f) },
+		write:  func(c *call, f string, r *role.Role) { *at(r) = get(c, f) },
 		reset:  func(r, d *role.Role) { *at(r) = *at(d) },
 	}
+}
+
+func roleText(description string, at func(*role.Role) *string) roleField {
+	return roleValue(textField(description), (*call).text, at)
 }
 
 func roleInt(description string, at func(*role.Role) *int) roleField {
-	return roleField{
-		schema: byDefault(intField(description), *at(role.New(""))),
-		read:   func(r *role.Role) any { return *at(r) },
-		write:  func(c *call, f string, r *role.Role) { *at(r) = c.number(f) },
-		reset:  func(r, d *role.Role) { *at(r) = *at(d) },
-	}
+	return roleValue(intField(description), (*call).number, at)
 }
 
 func roleBool(description string, at func(*role.Role) *bool) roleField {
-	return roleField{
-		schema: byDefault(boolField(description), *at(role.New(""))),
-		read:   func(r *role.Role) any { return *at(r) },
-		write:  func(c *call, f string, r *role.Role) { *at(r) = c.flag(f) },
-		reset:  func(r, d *role.Role) { *at(r) = *at(d) },
-	}
+	return roleValue(boolField(description), (*call).flag, at)
 }
 
 func roleDuration(description string, at func(*role.Role) *time.Duration) roleField {

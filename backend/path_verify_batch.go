@@ -102,7 +102,5 @@ func itemError(i int, name string, err error, ignored []string) (any, []string, 
 	if !errors.As(err, &input) && !errors.Is(err, errTooManyMisses) {
 		return nil, nil, err
 	}
-	result := map[string]any{"index": i, "error": err.Error()}
-	putIfSet(result, fieldName, name)
-	return result, ignored, nil
+	return itemFault(i, name, err.Error()), ignored, nil
 }

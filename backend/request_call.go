@@ -17,6 +17,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/redact"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
@@ -174,8 +175,7 @@ func (c *call) optionalDuration(field string) *time.Duration {
 	if !c.has(field) {
 		return nil
 	}
-	d := c.duration(field)
-	return &d
+	return new(c.duration(field))
 }
 
 func (c *call) warn(text string) { c.warnings = append(c.warnings, text) }
@@ -191,6 +191,15 @@ func (c *call) key(ctx context.Context) (*keyring.Key, error) {
 		return nil, noKey(name)
 	}
 	return k, nil
+}
+
+// existingRole returns the role of this name, or the error that absent makes of the name.
+func (c *call) existingRole(ctx context.Context, name string, absent func(name string) error) (*role.Role, error) {
+	r, err := c.store.Role(ctx, name)
+	if err == nil && r == nil {
+		err = absent(name)
+	}
+	return r, err
 }
 
 // page returns the part of a sorted list that after and limit ask for.

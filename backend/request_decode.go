@@ -191,21 +191,12 @@ const durationRule = `a duration in whole seconds, such as "30d", "24h", "90s" o
 // decodeDuration returns whole seconds as an int, which is how the SDK's duration fields hold
 // them.
 func decodeDuration(v any) (any, error) {
-	fault := fmt.Errorf("%s, got %s that is none", durationRule, kindName(v))
-	var seconds int64
-	switch d := v.(type) {
-	case string:
-		parsed, err := parseDurationText(d)
-		if err != nil {
-			return nil, fault
-		}
-		seconds = parsed
-	default:
-		n, err := parseInt64(v)
-		if err != nil {
-			return nil, fault
-		}
-		seconds = n
+	seconds, err := parseInt64(v)
+	if text, ok := v.(string); ok {
+		seconds, err = parseDurationText(text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s, got %s that is none", durationRule, kindName(v))
 	}
 	if seconds < 0 {
 		return nil, fmt.Errorf("%s, got a negative one", durationRule)

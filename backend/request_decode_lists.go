@@ -64,11 +64,7 @@ func decodePasted(name string) func(framework.FieldType, any) (any, error) {
 		if !pastedLists[name] {
 			return decodeList(lines)
 		}
-		items := []string{}
-		for _, line := range lines {
-			items = append(items, strings.Split(line, ",")...)
-		}
-		return decodeList(items)
+		return decodeList(strings.Join(lines, ","))
 	}
 }
 

@@ -24,16 +24,14 @@ func fieldsOf[T any]() fields {
 			continue
 		}
 		schema := &framework.FieldSchema{Type: fieldTypes[f.Type], Description: f.Help, Required: f.Always}
-		switch kind := f.Type.Kind(); {
+		switch {
 		case f.Seconds:
 			schema.Type = framework.TypeDurationSecond
 		case schema.Type != framework.TypeInvalid:
-		case kind == reflect.Slice:
+		case f.Type.Kind() == reflect.Slice:
 			schema.Type, schema.Description = framework.TypeSlice, f.Help+eachHas(f.Type.Elem())
-		case kind == reflect.Map:
-			schema.Type, schema.Description = framework.TypeMap, f.Help+eachHas(f.Type.Elem())
 		default:
-			schema.Type = framework.TypeMap
+			schema.Type, schema.Description = framework.TypeMap, f.Help+eachHas(f.Type.Elem())
 		}
 		all[f.Name] = schema
 	}

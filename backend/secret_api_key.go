@@ -27,8 +27,8 @@ func (b *Backend) leasedKey() *framework.Secret {
 	return &framework.Secret{
 		Type:   leasedKeyType,
 		Fields: leasedAnswerFields(),
-		Renew:  b.renewLease,
-		Revoke: b.revokeLease,
+		Renew:  b.handle(b.renewLease),
+		Revoke: b.handle(b.revokeLease),
 	}
 }
 
@@ -101,40 +101,36 @@ func leaseOf(req *logical.Request) (id string, version int, err error) {
 	return "", 0, errors.New("the lease does not say which version it belongs to")
 }
 
-func (b *Backend) renewLease(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
-	return b.handle(func(ctx context.Context, c *call) (*logical.Response, error) {
-		id, version, err := leaseOf(req)
-		if err != nil {
-			return nil, err
-		}
-		ttl, err := c.keeper.Renew(ctx, id, version, b.leaseTTL(c, req.Secret.Increment))
-		if err != nil {
-			return nil, err
-		}
-		resp := &logical.Response{Secret: req.Secret}
-		resp.Secret.TTL = ttl
-		// Vault ignores TTL and takes the increment that was asked for. It limits
-		// that to MaxTTL after the lease's issue. For this it first cuts both the
-		// issue and the present time to whole seconds.
-		resp.Secret.MaxTTL = ttl
-		if issued := req.Secret.IssueTime; !issued.IsZero() {
-			resp.Secret.MaxTTL += clock.System().Now().Truncate(time.Second).Sub(issued.Truncate(time.Second))
-		}
-		if req.Secret.Increment <= ttl {
-			// Vault has nothing to cut, even if the next second begins before Vault reads
-			// its clock.
-			resp.Secret.MaxTTL += time.Minute
-		}
-		return resp, nil
-	})(ctx, req, data)
+func (b *Backend) renewLease(ctx context.Context, c *call) (*logical.Response, error) {
+	id, version, err := leaseOf(c.req)
+	if err != nil {
+		return nil, err
+	}
+	ttl, err := c.keeper.Renew(ctx, id, version, b.leaseTTL(c, c.req.Secret.Increment))
+	if err != nil {
+		return nil, err
+	}
+	resp := &logical.Response{Secret: c.req.Secret}
+	resp.Secret.TTL = ttl
+	// Vault ignores TTL and takes the increment that was asked for. It limits
+	// that to MaxTTL after the lease's issue. For this it first cuts both the
+	// issue and the present time to whole seconds.
+	resp.Secret.MaxTTL = ttl
+	if issued := c.req.Secret.IssueTime; !issued.IsZero() {
+		resp.Secret.MaxTTL += clock.System().Now().Truncate(time.Second).Sub(issued.Truncate(time.Second))
+	}
+	if c.req.Secret.Increment <= ttl {
+		// Vault has nothing to cut, even if the next second begins before Vault reads
+		// its clock.
+		resp.Secret.MaxTTL += time.Minute
+	}
+	return resp, nil
 }
 
-func (b *Backend) revokeLease(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
-	return b.handle(func(ctx context.Context, c *call) (*logical.Response, error) {
-		id, version, err := leaseOf(req)
-		if err != nil {
-			return nil, err
-		}
-		return nil, c.keeper.EndLease(ctx, id, version)
-	})(ctx, req, data)
+func (b *Backend) revokeLease(ctx context.Context, c *call) (*logical.Response, error) {
+	id, version, err := leaseOf(c.req)
+	if err != nil {
+		return nil, err
+	}
+	return nil, c.keeper.EndLease(ctx, id, version)
 }

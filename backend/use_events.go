@@ -46,16 +46,6 @@ type useEvent struct {
 	network record.Network
 }
 
-// useEventID identifies a use event that needs to be in the queue only once.
-type useEventID struct {
-	keyID   string
-	version int
-	kind    useEventKind
-	network record.Network
-}
-
-func (s *useEvent) id() useEventID { return useEventID{s.keyID, s.version, s.kind, s.network} }
-
 // useEvents counts the use of keys and notices what is remarkable about it. What it notices
 // waits in a queue until the historyWriter has written it into the histories of the keys. None
 // of its methods touches storage or locks a key. It is safe for concurrent use.
@@ -68,7 +58,7 @@ type useEvents struct {
 	writable bool
 	// queue has the use events that the historyWriter is to write.
 	queue *worker.Queue[useEvent]
-	// queued has the ids of the first uses, first reads and stale uses that are in the queue or
+	// queued has the first uses, first reads and stale uses that are in the queue or
 	// being written.
 	queued sync.Map
 }
@@ -167,22 +157,22 @@ func (s *useEvents) addOnce(one useEvent) {
 	if waiting := s.queue.Items(); !s.writable || len(waiting) >= cap(waiting)/2 {
 		return
 	}
-	if _, there := s.queued.LoadOrStore(one.id(), struct{}{}); there {
+	if _, there := s.queued.LoadOrStore(one, struct{}{}); there {
 		return
 	}
 	if !s.queue.Add(one) {
-		s.queued.Delete(one.id())
+		s.queued.Delete(one)
 	}
 }
 
-// waits reports whether a use event with this id is in the queue, or being written.
-func (s *useEvents) waits(id useEventID) bool {
-	_, there := s.queued.Load(id)
+// waits reports whether the same use event is in the queue, or being written.
+func (s *useEvents) waits(one useEvent) bool {
+	_, there := s.queued.Load(one)
 	return there
 }
 
 // finish marks a use event as handled: the same one may be queued again.
-func (s *useEvents) finish(one useEvent) { s.queued.Delete(one.id()) }
+func (s *useEvents) finish(one useEvent) { s.queued.Delete(one) }
 
 // shownSource returns the text under which people are shown a source.
 func shownSource(source string) string {

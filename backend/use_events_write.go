@@ -75,7 +75,7 @@ func (w *historyWriter) run(ctx context.Context) error {
 			}
 			one := useEvent{keyID: unwritten[0].KeyID, version: unwritten[0].Version, kind: sawFirstUse}
 			unwritten = unwritten[1:]
-			if !w.events.waits(one.id()) { // one that is queued has just failed
+			if !w.events.waits(one) { // one that is queued has just failed
 				failures.Count(panics.Guard(func() error { return w.writeFirstUse(ctx, one) }))
 			}
 		}
