@@ -78,6 +78,9 @@ type RefusedKey struct {
 // Contact returns who is responsible for the key, according to its metadata.
 func (k *RefusedKey) Contact() string { return k.Metadata["contact"] }
 
+// Customer returns the customer's own name, if the name of the key is only a short form of it.
+func (k *RefusedKey) Customer() string { return k.Metadata["original_name"] }
+
 // Refused is the response of refusals.
 type Refused struct {
 	Keys  []RefusedKey `json:"keys" sent:"always" help:"The refused keys, the latest refusal first. identify explains their fields."`

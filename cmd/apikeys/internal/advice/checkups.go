@@ -83,19 +83,13 @@ func (a *Advisor) disabledRole(urgency Urgency, role string, d *engine.Decision,
 }
 
 func still(ctx context.Context, a *Advisor) ([]Finding, error) {
-	names, err := a.Engine.Roles(ctx)
+	roles, err := a.Engine.AllRoles(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var found []Finding
-	for _, name := range names {
-		r, err := a.Engine.Role(ctx, name)
-		if engine.IsMissing(err) {
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
+	for _, r := range roles {
+		name := r.Name
 		switch {
 		case !r.Enabled:
 			found = append(found, a.disabledRole(Known, name, &engine.Decision{By: r.DisabledBy, Time: r.DisabledTime, Reason: r.DisabledReason}, nil))
@@ -104,7 +98,7 @@ func still(ctx context.Context, a *Advisor) ([]Finding, error) {
 				Text:    fmt.Sprintf("The keys of the role %s do not rotate, because automatic rotation is disabled.", name),
 				Command: a.Commands.Write("roles/"+name, "disable_automated_rotation=false")}})
 		case r.Period == 0 && r.Schedule == "":
-			found = append(found, Finding{Urgency: Someday, Advice: a.letRotate(name, r)})
+			found = append(found, Finding{Urgency: Someday, Advice: a.letRotate(name, &r)})
 		}
 	}
 	return found, nil

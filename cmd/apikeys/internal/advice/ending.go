@@ -37,7 +37,7 @@ func (e *endingKeys) add(a *Advisor, k *engine.Key) {
 	if at == maxListed {
 		return
 	}
-	e.first = slices.Insert(e.first, at, Finding{Urgency: Someday, Cause: causeEnding, Customer: k.Metadata[ownName], Key: k.Name, Contact: k.Contact(), By: k.Expires, Advice: Advice{
+	e.first = slices.Insert(e.first, at, Finding{Urgency: Someday, Cause: causeEnding, Customer: k.Customer(), Key: k.Name, Contact: k.Contact(), By: k.Expires, Advice: Advice{
 		Text:    fmt.Sprintf("%s has an end date, after which its client is refused. If its contract is renewed, it needs a later expire_time.", k.Name),
 		Command: a.Commands.Read("keys/" + k.Name),
 	}})

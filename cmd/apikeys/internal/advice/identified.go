@@ -25,7 +25,7 @@ func (a *Advisor) Identified(ctx context.Context, id *engine.Identity) ([]Advice
 		return nil, err
 	}
 	rollover, err := a.Engine.Rollover(ctx, id.Name)
-	if engine.IsMissing(err) || engine.IsForbidden(err) {
+	if engine.IsForbidden(err) {
 		rollover, err = nil, nil
 	}
 	if err != nil {

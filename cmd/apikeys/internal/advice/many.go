@@ -46,10 +46,13 @@ func (u *unreadRollovers) finding(ctx context.Context, a *Advisor) (Finding, err
 	}
 	if len(u.ending) > 0 {
 		r, err := a.Engine.Rollover(ctx, u.ending[0])
-		if err != nil && !engine.IsMissing(err) {
+		if err != nil {
 			return f, err
 		}
-		if f.By = r.NextEnd(a.Now()); !f.By.IsZero() && f.By.Sub(a.Now()) < nextLook {
+		if r != nil {
+			f.By = r.NextEnd(a.Now())
+		}
+		if !f.By.IsZero() && f.By.Sub(a.Now()) < nextLook {
 			f.Urgency = Urgent
 		}
 	}

@@ -155,7 +155,11 @@ func (a *Advisor) refused(k *engine.KeyDetail, code string, r engine.Refusal) Ad
 	if r.Help == "" {
 		return Advice{Text: fmt.Sprintf("%s is refused with %s.%s %s", k.Name, code, happened(&r), unknownHelp)}
 	}
-	text := a.reason(k, code, &r) + happened(&r)
+	text := a.cause(k, code, &r)
+	if r.Incident != "" && code != "COMPROMISED" { // with that code, the engine has ended the version because of the leak
+		text += fmt.Sprintf(" It or a newer version is reported as leaked (incident %s).", r.Incident)
+	}
+	text += happened(&r)
 	if r.Unsure {
 		text += " Other clients are accepted from the same source, so this one may have switched already."
 	}
@@ -171,17 +175,9 @@ func (a *Advisor) refused(k *engine.KeyDetail, code string, r engine.Refusal) Ad
 	return Advice{Text: text + gives(&r.Remedy), Command: command}
 }
 
-// reason says in a sentence why the client of a key is refused.
-func (a *Advisor) reason(k *engine.KeyDetail, code string, r *engine.Refusal) string {
+// cause says what a code means for a key, and which person has caused it.
+func (a *Advisor) cause(k *engine.KeyDetail, code string, r *engine.Refusal) string {
 	who := by(&r.Decision)
-	if r.Incident != "" && code != "COMPROMISED" { // with that code, the engine has ended the version because of the leak
-		return fmt.Sprintf("%s It or a newer version is reported as leaked (incident %s).", a.cause(k, code, r, who), r.Incident)
-	}
-	return a.cause(k, code, r, who)
-}
-
-// cause says what a code means for a key. who says which person has caused it.
-func (a *Advisor) cause(k *engine.KeyDetail, code string, r *engine.Refusal, who string) string {
 	switch code {
 	case "DISABLED":
 		switch {

@@ -29,7 +29,7 @@ func refusedClients(ctx context.Context, a *Advisor) ([]Finding, error) {
 	byRole := map[string][]*engine.RefusedKey{}
 	for i := range refused.Keys {
 		k := &refused.Keys[i]
-		f := Finding{Urgency: urgencyOf(&k.Remedy), Cause: k.Cause, Key: k.Name, Contact: k.Contact(), Customer: k.Metadata[ownName]}
+		f := Finding{Urgency: urgencyOf(&k.Remedy), Cause: k.Cause, Key: k.Name, Contact: k.Contact(), Customer: k.Customer()}
 		switch {
 		case k.Code == "DISABLED" && slices.Equal(k.By, []string{engine.ByRole}):
 			byRole[k.Role] = append(byRole[k.Role], k)

@@ -45,11 +45,11 @@ func laggingClients(ctx context.Context, a *Advisor) ([]Finding, error) {
 	failed := 0
 	for _, name := range names {
 		r, err := a.Engine.Rollover(ctx, name)
-		if engine.IsMissing(err) {
-			continue // it has ended in the meantime
-		}
 		if err != nil {
 			return nil, err
+		}
+		if r == nil {
+			continue // it has ended in the meantime
 		}
 		if a.Rollovers != nil {
 			a.Rollovers(name, r)
@@ -63,7 +63,7 @@ func laggingClients(ctx context.Context, a *Advisor) ([]Finding, error) {
 			continue
 		}
 		if k, err := a.Engine.Key(ctx, name); err == nil {
-			f.Contact, f.Customer = k.Contact(), k.Metadata[ownName]
+			f.Contact, f.Customer = k.Contact(), k.Customer()
 		}
 		if f.By.IsZero() { // it is too late for this one
 			failed++
@@ -221,7 +221,7 @@ func (a *Advisor) notFetched(ctx context.Context, k *engine.Key) Finding {
 			help.Help, help.Incident = engine.Investigate, id.LeakIncident
 		}
 	}
-	return Finding{Urgency: Soon, Cause: causeUnfetched, Key: k.Name, Contact: k.Contact(), Customer: k.Metadata[ownName], Advice: Advice{
+	return Finding{Urgency: Soon, Cause: causeUnfetched, Key: k.Name, Contact: k.Contact(), Customer: k.Customer(), Advice: Advice{
 		Text:    fmt.Sprintf("Version %d of %s has not been fetched or used since it was created %s ago.", k.Current, k.Name, a.age(k.Since())) + gives(&help),
 		Command: a.Commands.remedy(k.Name, k.Current, &help),
 	}}

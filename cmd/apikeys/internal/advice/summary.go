@@ -11,9 +11,6 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/phrase"
 )
 
-// ownName is the name in the metadata of a key that has the customer's own name.
-const ownName = "original_name"
-
 // The causes of findings that are not those of refusals.
 const (
 	causeBehind    = "left_behind"

@@ -16,7 +16,6 @@ type (
 	KeyDetail     = response.KeyDetail
 	Version       = response.Version
 	Transition    = response.Transition
-	EndedPage     = response.EndedPage
 	Ended         = response.Ended
 	Identity      = response.Identity
 	Remedy        = response.Remedy
@@ -24,15 +23,15 @@ type (
 	Refusal       = response.Refusal
 	RefusedKey    = response.RefusedKey
 	Refused       = response.Refused
-	Rollover      = response.Rollover
 	RolloverInfo  = response.RolloverInfo
+	Rollover      = response.Rollover
 	Leaving       = response.Leaving
 	Laggard       = response.Laggard
 	ClientNetwork = response.ClientNetwork
 	Verifier      = response.Verifier
 	Incident      = response.Incident
-	IncidentInfo  = response.IncidentInfo
 	Affected      = response.Affected
+	Handover      = response.Handover
 )
 
 // The ways in which clients can be while their key is being replaced, from good to bad.
@@ -52,9 +51,6 @@ type Role struct {
 	Stopped  bool   `json:"disable_automated_rotation"`
 	Overlap  int64  `json:"overlap_period"`
 	Pattern  string `json:"scan_pattern"`
-	// Scopes and BoundCIDRs are the limits for its keys.
-	Scopes     []string `json:"scopes"`
-	BoundCIDRs []string `json:"bound_cidrs"`
 	// DisabledBy, DisabledTime and DisabledReason say who has disabled the role, if that is known.
 	DisabledBy     string    `json:"disabled_by,omitempty"`
 	DisabledTime   time.Time `json:"disabled_time,omitzero"`
@@ -67,7 +63,6 @@ type Webhook struct {
 	Enabled        bool      `json:"enabled"`
 	DisabledReason string    `json:"disabled_reason"`
 	Pending        int       `json:"pending"`
-	Failed         int       `json:"failed"`
 	FailingSince   time.Time `json:"failing_since,omitzero"`
 	// Deliveries are the last attempts, newest first.
 	Deliveries []Delivery `json:"deliveries"`
@@ -78,13 +73,8 @@ type Delivery struct {
 	Result string `json:"result"`
 }
 
-// Handover is a code for a key.
-type Handover = response.Handover
-
 // ImportResult is the result of the import of one key.
 type ImportResult struct {
-	Name   string `json:"name"`
 	Result string `json:"result"`
 	Error  string `json:"error"`
-	State  string `json:"state"`
 }

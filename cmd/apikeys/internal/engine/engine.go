@@ -40,12 +40,20 @@ func New(api API) *Client { return &Client{api} }
 // empty. If use is set, the keys have the time of their last use. It ends after an error.
 func (c *Client) Inventory(ctx context.Context, role string, use bool) iter.Seq2[[]Key, error] {
 	return func(yield func([]Key, error) bool) {
-		for after := ""; ; {
-			keys, next, err := c.InventoryPage(ctx, role, use, after)
-			if !yield(keys, err) || err != nil || next == "" {
+		query := url.Values{"limit": {strconv.Itoa(pageSize)}}
+		if role != "" {
+			query.Set("role", role)
+		}
+		if use {
+			query.Set("use", "true")
+		}
+		for {
+			var page response.Inventory
+			err := c.api.Read(ctx, "inventory", query, &page)
+			if !yield(page.Keys, err) || err != nil || page.Next == "" {
 				return
 			}
-			after = next
+			query.Set("after", page.Next)
 		}
 	}
 }
@@ -73,28 +81,10 @@ func (c *Client) OfCustomer(ctx context.Context, text string, most int, read fun
 	return found, nil
 }
 
-// InventoryPage reads one page of the inventory: the one after the page that returned after
-// as its next, or the first if after is empty. next is empty on the last page.
-func (c *Client) InventoryPage(ctx context.Context, role string, use bool, after string) (keys []Key, next string, err error) {
-	query := url.Values{"limit": {strconv.Itoa(pageSize)}}
-	if role != "" {
-		query.Set("role", role)
-	}
-	if use {
-		query.Set("use", "true")
-	}
-	if after != "" {
-		query.Set("after", after)
-	}
-	var page response.Inventory
-	err = c.api.Read(ctx, "inventory", query, &page)
-	return page.Keys, page.Next, err
-}
-
 // Evidence iterates over the versions that have ended, the oldest end first. from and to
 // are times as in RFC 3339, or empty.
-func (c *Client) Evidence(ctx context.Context, from, to string) iter.Seq2[EndedPage, error] {
-	return func(yield func(EndedPage, error) bool) {
+func (c *Client) Evidence(ctx context.Context, from, to string) iter.Seq2[response.EndedPage, error] {
+	return func(yield func(response.EndedPage, error) bool) {
 		query := url.Values{"limit": {strconv.Itoa(pageSize)}}
 		for name, value := range map[string]string{"from": from, "to": to} {
 			if value != "" {
@@ -102,7 +92,7 @@ func (c *Client) Evidence(ctx context.Context, from, to string) iter.Seq2[EndedP
 			}
 		}
 		for {
-			var page EndedPage
+			var page response.EndedPage
 			err := c.api.Read(ctx, "evidence", query, &page)
 			if !yield(page, err) || err != nil || page.Next == "" {
 				return
@@ -137,10 +127,14 @@ func (c *Client) Identify(ctx context.Context, what, value string) (*Identity, e
 	return id, c.api.Write(ctx, "identify", map[string]string{what: value}, id)
 }
 
-// Rollover reads how far the rollover of a key is.
+// Rollover reads how far the rollover of a key is. It returns nil if none is under way.
 func (c *Client) Rollover(ctx context.Context, name string) (*Rollover, error) {
 	r := &Rollover{}
-	return r, c.api.Read(ctx, "rollovers/"+name, nil, r)
+	err := c.api.Read(ctx, "rollovers/"+name, nil, r)
+	if IsMissing(err) {
+		return nil, nil
+	}
+	return r, err
 }
 
 // Roles lists the roles.
@@ -148,13 +142,21 @@ func (c *Client) Roles(ctx context.Context) ([]string, error) { return c.api.Lis
 
 // Role reads a role. In an engine that cannot disable roles, all are enabled.
 func (c *Client) Role(ctx context.Context, name string) (*Role, error) {
-	r := &Role{Enabled: true}
+	r := &Role{Name: name, Enabled: true}
 	return r, c.api.Read(ctx, "roles/"+name, nil, r)
+}
+
+// AllRoles reads the roles.
+func (c *Client) AllRoles(ctx context.Context) ([]Role, error) {
+	return readEach(ctx, c, "roles", c.Role)
 }
 
 // Verifiers reads the verifiers of the mount.
 func (c *Client) Verifiers(ctx context.Context) ([]Verifier, error) {
-	return readEach[Verifier](ctx, c, "verifiers")
+	return readEach(ctx, c, "verifiers", func(ctx context.Context, id string) (*Verifier, error) {
+		v := &Verifier{}
+		return v, c.api.Read(ctx, "verifiers/"+id, nil, v)
+	})
 }
 
 // Webhook reads a webhook.
@@ -165,26 +167,25 @@ func (c *Client) Webhook(ctx context.Context, name string) (*Webhook, error) {
 
 // Webhooks reads the webhooks.
 func (c *Client) Webhooks(ctx context.Context) ([]Webhook, error) {
-	return readEach[Webhook](ctx, c, "webhooks")
+	return readEach(ctx, c, "webhooks", c.Webhook)
 }
 
 // readEach reads everything that a folder lists, except what has been deleted since.
-func readEach[T any](ctx context.Context, c *Client, folder string) ([]T, error) {
+func readEach[T any](ctx context.Context, c *Client, folder string, read func(context.Context, string) (*T, error)) ([]T, error) {
 	names, err := c.api.List(ctx, folder, nil)
 	if err != nil {
 		return nil, err
 	}
 	all := make([]T, 0, len(names))
 	for _, name := range names {
-		var one T
-		err := c.api.Read(ctx, folder+"/"+name, nil, &one)
+		one, err := read(ctx, name)
 		if IsMissing(err) {
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, one)
+		all = append(all, *one)
 	}
 	return all, nil
 }

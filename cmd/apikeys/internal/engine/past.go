@@ -62,10 +62,10 @@ func (c *Client) Names(ctx context.Context, role string) ([]string, error) {
 }
 
 // Incidents returns the ids of all incidents, and a summary of those that are not closed.
-func (c *Client) Incidents(ctx context.Context) (ids []string, open map[string]IncidentInfo, err error) {
+func (c *Client) Incidents(ctx context.Context) (ids []string, open map[string]response.IncidentInfo, err error) {
 	var list struct {
-		IDs  []string                `json:"keys"`
-		Info map[string]IncidentInfo `json:"key_info"`
+		IDs  []string                         `json:"keys"`
+		Info map[string]response.IncidentInfo `json:"key_info"`
 	}
 	err = c.api.Read(ctx, "incidents", url.Values{"list": {"true"}}, &list)
 	if IsMissing(err) {

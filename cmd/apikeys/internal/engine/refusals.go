@@ -35,9 +35,8 @@ const (
 
 // The values of Remedy.Cause for which commands say something of their own.
 const (
-	CauseClosed       = "closed"
-	CauseRoleDisabled = "role_disabled"
-	CauseDoubtful     = "doubtful"
+	CauseClosed   = "closed"
+	CauseDoubtful = "doubtful"
 )
 
 // MaxRefused is the greatest number of keys that Refusals can return.

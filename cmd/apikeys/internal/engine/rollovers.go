@@ -59,13 +59,9 @@ func (l *RolloverList) WithDoubtful(names []string) []string {
 func (c *Client) RolloversOf(ctx context.Context, names []string, done func(int)) ([]*Rollover, error) {
 	all := make([]*Rollover, len(names))
 	var read atomic.Int64
-	err := Each(ctx, len(names), func(ctx context.Context, i int) error {
-		r, err := c.Rollover(ctx, names[i])
-		if err != nil && !IsMissing(err) {
+	err := Each(ctx, len(names), func(ctx context.Context, i int) (err error) {
+		if all[i], err = c.Rollover(ctx, names[i]); err != nil {
 			return err
-		}
-		if err == nil {
-			all[i] = r
 		}
 		if n := read.Add(1); done != nil {
 			done(int(n))

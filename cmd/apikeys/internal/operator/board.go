@@ -93,10 +93,7 @@ func (r *rollover) rank() int {
 // ask reads the rollover of a key, and its versions. It returns a function that stores the answer.
 func (b *board) ask(ctx context.Context, name string) (update func(), err error) {
 	r, err := b.engine.Rollover(ctx, name)
-	switch {
-	case engine.IsMissing(err):
-		r = nil
-	case err != nil:
+	if err != nil {
 		return nil, err
 	}
 	k, err := b.engine.Key(ctx, name)

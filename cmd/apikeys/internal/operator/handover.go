@@ -47,10 +47,6 @@ func handoverCommand() *Command {
 					return wrong("-page %s", err)
 				}
 			}
-			fields := map[string]any{}
-			if life.set {
-				fields["ttl"] = int(life.Seconds())
-			}
 			var to []recipient
 			listed := map[string]bool{"": true} // a second code for a key would invalidate the first
 			for _, name := range args {
@@ -74,7 +70,7 @@ func handoverCommand() *Command {
 					s.Note("No key of the role %s waits for its customer.", console.Plain(role))
 				}
 			}
-			return handOver(ctx, s, to, page, fields)
+			return handOver(ctx, s, to, page, life)
 		},
 	}
 }
@@ -130,7 +126,11 @@ func waitingKeys(ctx context.Context, s *session, role string) (all []recipient,
 
 // handOver makes a code for each key and writes it at once, so that no code is lost if the
 // command ends early. If one key is refused, it goes on with the others.
-func handOver(ctx context.Context, s *session, to []recipient, page string, fields map[string]any) error {
+func handOver(ctx context.Context, s *session, to []recipient, page string, life *duration) error {
+	fields := map[string]any{}
+	if life.set {
+		fields["ttl"] = int(life.Seconds())
+	}
 	mailing := newMailing(s)
 	if err := mailing.begin(to); err != nil {
 		return fmt.Errorf("the output cannot be written: %w. No code was made", err)

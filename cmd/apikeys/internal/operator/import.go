@@ -150,11 +150,7 @@ func importAndCreate(ctx context.Context, s *session, opts *importOptions) error
 	if len(opts.created) == 0 {
 		return err
 	}
-	fields := map[string]any{}
-	if opts.life.set {
-		fields["ttl"] = int(opts.life.Seconds())
-	}
-	if failed := handOver(ctx, s, opts.created, opts.page, fields); failed != nil {
+	if failed := handOver(ctx, s, opts.created, opts.page, &opts.life); failed != nil {
 		s.Note("The new keys exist, so another import makes no codes. Make the missing ones with: %s", s.commands.Apikeys("handover", "NAME..."))
 		return errors.Join(err, failed)
 	}

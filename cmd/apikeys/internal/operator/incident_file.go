@@ -125,19 +125,12 @@ func (l *leaked) fields() map[string]any {
 
 // patternsOf returns the regular expressions that find the keys of the mount's roles.
 func patternsOf(ctx context.Context, s *session) ([]string, error) {
-	names, err := s.engine.Roles(ctx)
-	if err != nil {
-		return nil, err
-	}
+	roles, err := s.engine.AllRoles(ctx)
 	var patterns []string
-	for _, name := range names {
-		r, err := s.engine.Role(ctx, name)
-		if err != nil && !engine.IsMissing(err) {
-			return nil, err
-		}
-		if err == nil && r.Pattern != "" {
+	for _, r := range roles {
+		if r.Pattern != "" {
 			patterns = append(patterns, r.Pattern)
 		}
 	}
-	return patterns, nil
+	return patterns, err
 }

@@ -71,16 +71,12 @@ func keysCommand() *Command {
 	}
 }
 
-// keyOrders are the ways to sort keys.
+// keyOrders are the ways to sort keys. Equal ones are sorted by name.
 var keyOrders = map[string]func(a, b *engine.Key) int{
 	"name": func(a, b *engine.Key) int { return strings.Compare(a.Name, b.Name) },
-	"role": func(a, b *engine.Key) int {
-		return cmp.Or(strings.Compare(a.Role, b.Role), strings.Compare(a.Name, b.Name))
-	},
-	"age": func(a, b *engine.Key) int {
-		return cmp.Or(a.Issued().Compare(b.Issued()), strings.Compare(a.Name, b.Name))
-	},
-	"used": func(a, b *engine.Key) int { return cmp.Or(a.Used.Compare(b.Used), strings.Compare(a.Name, b.Name)) },
+	"role": func(a, b *engine.Key) int { return strings.Compare(a.Role, b.Role) },
+	"age":  func(a, b *engine.Key) int { return a.Issued().Compare(b.Issued()) },
+	"used": func(a, b *engine.Key) int { return a.Used.Compare(b.Used) },
 }
 
 func showKeys(ctx context.Context, s *session, opts *keysOptions) error {
@@ -130,7 +126,7 @@ func showKeys(ctx context.Context, s *session, opts *keysOptions) error {
 		s.Note("The engine could not read when %s last used. The server's log has the reason.", console.Subject(unread, "key", "was", "were"))
 	}
 	if order != nil {
-		slices.SortFunc(all, order)
+		slices.SortFunc(all, func(a, b *engine.Key) int { return cmp.Or(order(a, b), strings.Compare(a.Name, b.Name)) })
 	}
 	if done, err := s.List(len(all), func(i int) any { return all[i] }); done {
 		return err

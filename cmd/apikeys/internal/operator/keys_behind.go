@@ -39,13 +39,7 @@ func showBehind(ctx context.Context, s *session, opts *keysOptions) error {
 	}
 	s.Rows("Name", "Role", "Old key ends", "Health", "Moved", "Still on it", "Contact").WriteAll(len(all), func(i int) []string {
 		b := &all[i]
-		ends := b.By
-		if ends.IsZero() {
-			ends = b.HelpDeadline
-		}
-		if ends.IsZero() { // the engine is older than that field
-			ends = b.Deadline
-		}
+		ends := cmp.Or(b.By, b.HelpDeadline, b.Deadline) // an older engine has only the last
 		return []string{b.Name, cmp.Or(b.Role, "-"), console.Date(ends), words(b.Health), fmt.Sprintf("%.0f %%", 100*b.Moved), cmp.Or(advice.Names(b.Behind()), "-"), b.Metadata["contact"]}
 	})
 	switch {

@@ -82,9 +82,7 @@ func (s *server) key(ctx context.Context, q *pageRequest) (any, error) {
 		return err
 	})
 	read("how far the rollover is", &p.NoRollover, func() (err error) {
-		if rollover, err = q.engine.Rollover(ctx, q.Name); engine.IsMissing(err) {
-			rollover, err = nil, nil
-		}
+		rollover, err = q.engine.Rollover(ctx, q.Name)
 		return err
 	})
 	read("who uses the key", &p.NoUse, func() (err error) {
