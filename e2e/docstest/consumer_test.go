@@ -5,18 +5,17 @@ package docstest
 import (
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
 )
 
-// The pages about the SDK, and the folders of the programs that they build.
+// The folders of the programs that the pages about the SDK build.
 const (
-	consumerPage = "docs/how-to/use-the-consumer-sdk.md"
-	consumerDir  = "docs/how-to/examples/consumer"
-	verifierPage = "docs/how-to/verify-with-the-sdk.md"
-	verifierDir  = "docs/how-to/examples/verifier"
+	consumerDir = "docs/how-to/examples/consumer"
+	verifierDir = "docs/how-to/examples/verifier"
 )
 
 // buildExamples builds the programs of a page beforehand, with the compiler's cache.
@@ -30,27 +29,32 @@ func buildExamples(t *testing.T, dir, to string) {
 	}
 }
 
-// TestDocsGoExamplesAreOnThePage checks that the Go code on the pages is from the
-// programs that they run, or from the examples of the package, which are tests.
-func TestDocsGoExamplesAreOnThePage(t *testing.T) {
+// TestDocsExamplesAreOnThePage checks that the code on the pages is from the files that
+// their commands and other tests run.
+func TestDocsExamplesAreOnThePage(t *testing.T) {
 	t.Parallel()
-	root := harness.Checkout(t)
-	for page, code := range map[string]string{
-		consumerPage: harness.ReadFile(t, root, consumerDir, "client/main.go") + harness.ReadFile(t, root, "sdk/consumer/example_test.go"),
-		verifierPage: harness.ReadFile(t, root, verifierDir, "main.go") + harness.ReadFile(t, root, verifierDir, "main_test.go"),
+	for page, c := range map[string]struct {
+		lang  string
+		least int
+		files []string
+	}{
+		"use-the-consumer-sdk.md": {"go", 1, []string{consumerDir + "/client/main.go", "sdk/consumer/example_test.go"}},
+		"verify-with-the-sdk.md":  {"go", 1, []string{verifierDir + "/main.go", verifierDir + "/main_test.go"}},
+		"kubernetes.md":           {"yaml", 2, []string{kubernetesExamples + "vault-secrets-operator.yaml", kubernetesExamples + "external-secrets.yaml"}},
+		"vault-agent.md":          {"hcl", 1, []string{"docs/how-to/examples/agent-file.hcl", "docs/how-to/examples/agent-process.hcl"}},
 	} {
-		shown := 0
-		for _, b := range blocks(t, page, harness.ReadFile(t, root, page)) {
-			if b.lang != "go" {
-				continue
-			}
-			shown++
-			if !strings.Contains(code, strings.Join(b.body, "\n")) {
-				t.Errorf("%s:%d: no example has this code", page, b.line)
-			}
+		code := ""
+		for _, file := range c.files {
+			code += harness.ReadFile(t, harness.Checkout(t), file)
 		}
-		if shown == 0 {
-			t.Errorf("%s shows no Go", page)
+		shown := slices.DeleteFunc(blocks(t, "docs/how-to/"+page), func(b block) bool { return b.lang != c.lang })
+		if len(shown) < c.least {
+			t.Errorf("%s has %d blocks of %s, want at least %d", page, len(shown), c.lang, c.least)
+		}
+		for _, b := range shown {
+			if !strings.Contains(code, strings.Join(b.body, "\n")+"\n") {
+				t.Errorf("%s:%d is in none of the examples", b.page, b.line)
+			}
 		}
 	}
 }

@@ -46,13 +46,9 @@ func TestMain(m *testing.M) {
 func withoutVault(t *testing.T, srv *harness.Server) *site {
 	t.Helper()
 	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := &site{srv: srv, tools: filepath.Join(srv.Dir, "tools")}
-	if err := os.MkdirAll(s.tools, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.MkdirAll(s.tools, 0o700))
 	s.tool(t, "vault", fmt.Sprintf("%s=1 exec '%s' \"$@\"", asVault, self))
 	return s
 }
@@ -70,10 +66,7 @@ func TestDocsTutorialOnTheEmbeddedEngine(t *testing.T) {
 // and times.
 func TestDocsTutorialAnswersAsVault(t *testing.T) {
 	t.Parallel()
-	vault := harness.StartDev(t, harness.Options{})
-	plugin := harness.Plugin(t, harness.PluginOptions{Version: firstVersion})
-	vault.RegisterPlugin(t, harness.PluginName, "", plugin.Path, plugin.SHA256)
-	vault.EnableEngine(t, "apikeys", harness.PluginName)
+	vault := newMount(t).Server
 	var got [2][]string
 	t.Run("servers", func(t *testing.T) {
 		for i, srv := range []*harness.Server{harness.StartEmbedded(t), vault} {
@@ -152,9 +145,7 @@ func send(t *testing.T, srv *harness.Server, r request) {
 	method, rest, _ := strings.Cut(r.line, " ")
 	path, body, _ := strings.Cut(rest, " ")
 	req, err := http.NewRequestWithContext(t.Context(), method, srv.Addr+"/v1/"+path, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	req.Header.Set("X-Vault-Token", srv.RootToken)
 	if r.token != "" {
 		req.Header.Set("X-Vault-Token", r.token)
@@ -163,9 +154,7 @@ func send(t *testing.T, srv *harness.Server, r request) {
 		req.Header.Set("Content-Type", r.contentType)
 	}
 	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	_ = resp.Body.Close()
 }
 
@@ -198,9 +187,7 @@ func likeness(path string, body []byte) string {
 func record(t *testing.T, srv *harness.Server) func() []string {
 	t.Helper()
 	target, err := url.Parse(srv.Addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var mu sync.Mutex
 	var answers []string
 	proxy := httptest.NewServer(&httputil.ReverseProxy{

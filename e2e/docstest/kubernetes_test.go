@@ -18,10 +18,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
 )
 
-const (
-	kubernetesPage     = "docs/how-to/kubernetes.md"
-	kubernetesExamples = "docs/how-to/examples/kubernetes/"
-)
+const kubernetesExamples = "docs/how-to/examples/kubernetes/"
 
 // manifest is what the tests need to know of a Kubernetes resource.
 type manifest struct {
@@ -62,52 +59,21 @@ func manifests(t *testing.T, name string) []manifest {
 	}
 }
 
-// TestDocsKubernetesExamplesAreOnThePage keeps what the page shows of the
-// manifests the same as the files.
-func TestDocsKubernetesExamplesAreOnThePage(t *testing.T) {
-	t.Parallel()
-	root := harness.Checkout(t)
-	files := harness.ReadFile(t, root, kubernetesExamples, "vault-secrets-operator.yaml") + harness.ReadFile(t, root, kubernetesExamples, "external-secrets.yaml")
-	shown := 0
-	for _, b := range blocks(t, kubernetesPage, harness.ReadFile(t, root, kubernetesPage)) {
-		if b.lang != "yaml" {
-			continue
-		}
-		shown++
-		if !strings.Contains(files, strings.Join(b.body, "\n")+"\n") {
-			t.Errorf("%s:%d is in none of the examples", kubernetesPage, b.line)
-		}
-	}
-	if shown < 2 {
-		t.Errorf("%s shows %d manifests, want one for each operator", kubernetesPage, shown)
-	}
-}
-
 // kubernetesData returns the secret that Vault Secrets Operator makes of an answer: the
 // fields that pass excludes, then includes, and the whole answer as _raw.
 func (f transformation) kubernetesData(t *testing.T, answer map[string]any) map[string]string {
 	t.Helper()
-	text := func(v any) string {
-		if s, isText := v.(string); isText {
-			return s
-		}
-		b, err := json.Marshal(v)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(b)
-	}
 	matches := func(patterns []string, name string) bool {
 		return slices.ContainsFunc(patterns, func(p string) bool { return regexp.MustCompile(p).MatchString(name) })
 	}
 	data := map[string]string{}
 	for name, value := range answer {
 		if !matches(f.Excludes, name) && (len(f.Includes) == 0 || matches(f.Includes, name)) {
-			data[name] = text(value)
+			data[name] = asText(t, value)
 		}
 	}
 	if !f.ExcludeRaw {
-		data["_raw"] = text(answer)
+		data["_raw"] = asText(t, answer)
 	}
 	return data
 }
@@ -138,32 +104,21 @@ func TestDocsKubernetesRestartsOnlyForANewKey(t *testing.T) {
 	}
 	name := strings.TrimPrefix(secret.Spec.Path, "static-creds/")
 
-	at := newSite(t, "")
-	at.register(t)
-	at.srv.EnableEngine(t, "apikeys", harness.PluginName)
-	write := func(path string, data map[string]any) {
-		t.Helper()
-		if _, err := at.srv.Client.Logical().WriteWithContext(t.Context(), "apikeys/"+path, data); err != nil {
-			t.Fatal(err)
-		}
-	}
+	m := newMount(t)
 	read := func() map[string]any {
 		t.Helper()
-		answer, err := at.srv.Client.Logical().ReadWithContext(t.Context(), "apikeys/"+secret.Spec.Path)
-		if err != nil || answer == nil {
-			t.Fatalf("read %s: %v", secret.Spec.Path, err)
-		}
+		answer := m.read(secret.Spec.Path)
 		// Without rotation_period and last_vault_rotation the operator reads the key
 		// once and never again.
-		number, _ := answer.Data["rotation_period"].(json.Number)
-		if period, err := number.Int64(); err != nil || period < 1 || answer.Data["last_vault_rotation"] == nil {
+		number, _ := answer["rotation_period"].(json.Number)
+		if period, err := number.Int64(); err != nil || period < 1 || answer["last_vault_rotation"] == nil {
 			t.Fatalf("the operator does not take this for a key that rotates: rotation_period %v, last_vault_rotation %v",
-				answer.Data["rotation_period"], answer.Data["last_vault_rotation"])
+				answer["rotation_period"], answer["last_vault_rotation"])
 		}
-		return answer.Data
+		return answer
 	}
-	write("roles/demo", map[string]any{"overlap_period": "24h"})
-	write("keys/"+name, map[string]any{"role": "demo"})
+	m.write("roles/demo", map[string]any{"overlap_period": "24h"})
+	m.write("keys/"+name, map[string]any{"role": "demo"})
 
 	filter, none := secret.Spec.Destination.Transformation, transformation{}
 	before := read()
@@ -177,7 +132,7 @@ func TestDocsKubernetesRestartsOnlyForANewKey(t *testing.T) {
 		{"rotation_period": 0, "rotation_schedule": "0 3 * * SUN"},
 		{"refresh_interval": "5m"},
 	} {
-		write("roles/demo", change)
+		m.write("roles/demo", change)
 		after := read()
 		if restarts(filter.kubernetesData(t, before), filter.kubernetesData(t, after)) {
 			t.Errorf("a change of the role to %v restarts the workloads", change)
@@ -187,7 +142,7 @@ func TestDocsKubernetesRestartsOnlyForANewKey(t *testing.T) {
 		}
 		before = after
 	}
-	write("rotate/"+name, nil)
+	m.write("rotate/"+name, nil)
 	if !restarts(filter.kubernetesData(t, before), filter.kubernetesData(t, read())) {
 		t.Error("a rotation does not restart the workloads: they keep the old key until it is refused")
 	}

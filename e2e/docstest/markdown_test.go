@@ -5,9 +5,12 @@ package docstest
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
 )
 
 // block is one fenced block of a page.
@@ -33,23 +36,18 @@ type marks struct {
 	stop       bool
 	first      bool
 	answer     bool
-	types      string
+	// types is what a person types where the command reads its standard input.
+	types string
 }
 
 // command is one command of a block and the output that the page shows.
 type command struct {
-	page       string
-	line       int
-	text       string
-	want       []string
-	exit       int
-	until      bool
-	background bool
-	// types is what a person types where the command reads its standard input.
-	types string
-	// excused is a text by which the test recognises another outcome that the page
-	// explains, for example on a server where other pages were followed.
-	excused string
+	page string
+	line int
+	text string
+	want []string
+	// marks are those of its block for the last command, and only or for the others.
+	marks
 }
 
 func (c command) at() string { return fmt.Sprintf("%s:%d", c.page, c.line) }
@@ -61,13 +59,13 @@ var (
 
 // blocks returns the fenced blocks of a page. A mark that no block follows is
 // a mistake in the page.
-func blocks(t *testing.T, page, content string) []block {
+func blocks(t *testing.T, page string) []block {
 	t.Helper()
 	var found []block
 	var open *block
 	var next marks
 	marked := 0
-	for i, line := range strings.Split(content, "\n") {
+	for i, line := range strings.Split(harness.ReadFile(t, harness.Checkout(t), page), "\n") {
 		if open != nil {
 			if strings.TrimSpace(line) == "```" {
 				switch last := len(found) - 1; {
@@ -126,6 +124,25 @@ func blocks(t *testing.T, page, content string) []block {
 	return found
 }
 
+// captures returns what the first group of a pattern matches in a text, each time.
+func captures(pattern, text string) (found []string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		found = append(found, m[1])
+	}
+	return found
+}
+
+// section returns the text of a page after begin, up to end or to the end of the page.
+func section(t *testing.T, page, begin, end string) string {
+	t.Helper()
+	_, text, found := strings.Cut(harness.ReadFile(t, harness.Checkout(t), page), begin)
+	if !found {
+		t.Fatalf("%s has no %q", page, begin)
+	}
+	text, _, _ = strings.Cut(text, end)
+	return text
+}
+
 var hereDoc = regexp.MustCompile(`<<-?'?([A-Z]+)'?`)
 
 // commands splits a block into its commands.
@@ -163,11 +180,10 @@ func (b block) commands(t *testing.T) []command {
 		}
 	}
 	for i := range list {
-		list[i].excused = b.marks.or
+		list[i].or = b.marks.or
 	}
 	if len(list) > 0 {
-		last := &list[len(list)-1]
-		last.exit, last.until, last.background, last.types = b.marks.exit, b.marks.until, b.marks.background, b.marks.types
+		list[len(list)-1].marks = b.marks
 	}
 	return list
 }
@@ -217,40 +233,14 @@ func match(want, got []string) bool {
 	return len(got) > 0 && matchLine(normal(want[0]), normal(got[0])) && match(want[1:], got[1:])
 }
 
+// matchLine reports whether got is want, in which "..." stands for any text.
 func matchLine(want, got string) bool {
-	parts := strings.Split(want, "...")
-	if len(parts) == 1 {
-		return want == got
-	}
-	for i, part := range parts {
-		switch {
-		case i == 0:
-			if !strings.HasPrefix(got, part) {
-				return false
-			}
-			got = got[len(part):]
-		case i == len(parts)-1:
-			return strings.HasSuffix(got, part)
-		default:
-			at := strings.Index(got, part)
-			if at < 0 {
-				return false
-			}
-			got = got[at+len(part):]
-		}
-	}
-	return true
+	return regexp.MustCompile("(?s)^" + strings.ReplaceAll(regexp.QuoteMeta(want), `\.\.\.`, ".*") + "$").MatchString(got)
 }
 
 // trimBlank drops empty lines: tools put them around their output as they like.
 func trimBlank(lines []string) []string {
-	var kept []string
-	for _, line := range lines {
-		if strings.TrimSpace(line) != "" {
-			kept = append(kept, line)
-		}
-	}
-	return kept
+	return slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return strings.TrimSpace(line) == "" })
 }
 
 func TestDocsOutputMatching(t *testing.T) {

@@ -3,7 +3,7 @@
 package docstest
 
 import (
-	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -31,7 +31,7 @@ func guides(t *testing.T) []string {
 	}
 	for _, dir := range []string{"docs/tutorial", "docs/how-to", "docs/playbooks"} {
 		for _, page := range pagesIn(t, dir) {
-			if !slices.Contains(pages, page) && runs(blocks(t, page, harness.ReadFile(t, root, page))) != "" {
+			if !slices.Contains(pages, page) && runs(blocks(t, page)) != "" {
 				t.Errorf("%s has commands, and is not in the index of docs/README.md", page)
 			}
 		}
@@ -47,9 +47,7 @@ func pagesIn(t *testing.T, dir string) []string {
 		t.Fatalf("no pages in %s: %v", dir, err)
 	}
 	for i, path := range found {
-		if found[i], err = filepath.Rel(root, path); err != nil {
-			t.Fatal(err)
-		}
+		found[i] = filepath.Join(dir, filepath.Base(path))
 	}
 	return found
 }
@@ -76,14 +74,14 @@ func TestDocsCommandsRun(t *testing.T) {
 	for _, page := range pages {
 		t.Run(pageName(page), func(t *testing.T) {
 			t.Parallel()
-			content := runs(blocks(t, page, harness.ReadFile(t, harness.Checkout(t), page)))
+			content := runs(blocks(t, page))
 			if content == "" {
 				follow(t, page, nil, "")
 				return
 			}
-			at := newSite(t, content)
+			at := newSite(t, harness.StartDev(t, harness.Options{}), content)
 			if !strings.Contains(content, "vault plugin register") {
-				at.register(t)
+				register(t, at.srv)
 			}
 			if !strings.Contains(content, "vault secrets enable -path=apikeys") {
 				at.srv.EnableEngine(t, "apikeys", harness.PluginName)
@@ -102,11 +100,9 @@ func TestDocsGuidesInOneGo(t *testing.T) {
 	pages := slices.DeleteFunc(guides(t), func(page string) bool { return slices.Contains(serverPages, page) })
 	var content strings.Builder
 	for _, page := range pages {
-		content.WriteString(runs(blocks(t, page, harness.ReadFile(t, harness.Checkout(t), page))))
+		content.WriteString(runs(blocks(t, page)))
 	}
-	at := newSite(t, content.String())
-	at.register(t) // from here on it is as after make dev
-	at.srv.EnableEngine(t, "apikeys", harness.PluginName)
+	at := newSite(t, newMount(t).Server, content.String()) // as after make dev
 	dir := at.checkout(t)
 	for _, page := range pages {
 		t.Run("first/"+pageName(page), func(t *testing.T) { follow(t, page, at, dir) })
@@ -130,8 +126,8 @@ func TestDocsGuidesInOneGo(t *testing.T) {
 func TestDocsPlaybooksForTheServer(t *testing.T) {
 	t.Parallel()
 	harness.Tool(t, "jq", "on Debian: apt-get install jq")
-	at := newSiteAt(t, harness.StartRaft(t, harness.Options{}), "")
-	at.register(t)
+	at := newSite(t, harness.StartRaft(t, harness.Options{}), "")
+	register(t, at.srv)
 	at.srv.EnableEngine(t, "apikeys", harness.PluginName)
 	at.typeUnsealKey(t)
 	link(t, harness.Apikeys(t), filepath.Join(at.tools, "apikeys"))
@@ -147,20 +143,12 @@ func pageName(page string) string { return strings.TrimSuffix(filepath.Base(page
 // follow runs the blocks of a page in a terminal of its own, in dir.
 func follow(t *testing.T, page string, at *site, dir string) {
 	t.Helper()
-	text := harness.ReadFile(t, harness.Checkout(t), page)
 	ran, left := 0, 0
 	var sh *shell
-	all := blocks(t, page, text)
-	slices.SortStableFunc(all, func(a, b block) int {
-		switch {
-		case a.marks.first == b.marks.first:
-			return 0
-		case a.marks.first:
-			return -1
-		}
-		return 1
-	})
-	for _, b := range all {
+	all := blocks(t, page)
+	first := slices.DeleteFunc(slices.Clone(all), func(b block) bool { return !b.marks.first })
+	rest := slices.DeleteFunc(all, func(b block) bool { return b.marks.first })
+	for _, b := range slices.Concat(first, rest) {
 		switch {
 		case b.marks.notRun != "":
 			left++
@@ -204,7 +192,7 @@ func TestDocsPagesHaveNamesOfTheirOwn(t *testing.T) {
 	pages := append([]string{"README.md"}, guides(t)...)
 	for _, page := range slices.Concat(pages, pagesIn(t, "docs/reference"), pagesIn(t, "docs/explanation")) {
 		names := 0
-		for line := range strings.SplitSeq(runs(blocks(t, page, harness.ReadFile(t, harness.Checkout(t), page))), "\n") {
+		for line := range strings.SplitSeq(runs(blocks(t, page)), "\n") {
 			for _, m := range madeInVault.FindAllStringSubmatch(line, -1) {
 				names++
 				if other, taken := owner[m[1]]; taken && other != page {
@@ -229,7 +217,7 @@ func TestDocsCommandsCanBePastedIntoZsh(t *testing.T) {
 	t.Parallel()
 	seen := 0
 	for _, page := range slices.Concat([]string{"README.md"}, guides(t), pagesIn(t, "docs/reference")) {
-		for _, b := range blocks(t, page, harness.ReadFile(t, harness.Checkout(t), page)) {
+		for _, b := range blocks(t, page) {
 			if b.lang != "shell" && b.lang != "console" {
 				continue
 			}
@@ -250,27 +238,19 @@ func TestDocsCommandsCanBePastedIntoZsh(t *testing.T) {
 // could be a real one.
 func TestDocsShowNoKeys(t *testing.T) {
 	t.Parallel()
-	root := harness.Checkout(t)
-	err := filepath.WalkDir(root, func(path string, d os.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case d.IsDir() && (d.Name() == ".git" || d.Name() == ".cache"):
-			return filepath.SkipDir
+	for line := range strings.Lines(grep(t, "_", "*.md")) {
+		if len(keysIn(line)) > 0 {
+			t.Errorf("%s shows an API key with a right checksum", strings.Join(strings.SplitN(line, ":", 3)[:2], ":"))
 		}
-		if d.IsDir() || filepath.Ext(path) != ".md" {
-			return nil
-		}
-		for i, line := range strings.Split(harness.ReadFile(t, path), "\n") {
-			if len(keysIn(line)) > 0 {
-				t.Errorf("%s:%d shows an API key with a right checksum", path, i+1)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
+}
+
+// grep returns the lines that match in those files that git tracks or would add, as file:number:text.
+func grep(t *testing.T, pattern, files string) string {
+	t.Helper()
+	out, err := exec.Command("git", "-C", harness.Checkout(t), "grep", "--untracked", "--no-color", "--text", "-n", pattern, "--", files).Output()
+	must(t, err)
+	return string(out)
 }
 
 // keysIn finds the API keys in a text, by their form and checksum.

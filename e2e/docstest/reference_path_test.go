@@ -3,6 +3,7 @@
 package docstest
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/http"
@@ -285,35 +286,24 @@ func readsBack(p *framework.Path, answered fields) (same bool, writeOnly []strin
 	return written > 2*len(writeOnly) && len(writeOnly) <= 2, writeOnly
 }
 
+var typeNames = map[framework.FieldType]string{
+	framework.TypeString:           "string",
+	framework.TypeBool:             "boolean",
+	framework.TypeInt:              "integer",
+	framework.TypeInt64:            "integer",
+	framework.TypeDurationSecond:   "duration",
+	framework.TypeCommaStringSlice: "list of strings",
+	framework.TypeStringSlice:      "list of strings",
+	framework.TypeCommaIntSlice:    "list of integers",
+	framework.TypeKVPairs:          "map of strings",
+	framework.TypeTime:             "time",
+	framework.TypeSlice:            "list of maps",
+	framework.TypeMap:              "map",
+	framework.TypeFloat:            "number",
+}
+
 func typeName(kind framework.FieldType) string {
-	switch kind {
-	case framework.TypeString:
-		return "string"
-	case framework.TypeBool:
-		return "boolean"
-	case framework.TypeInt, framework.TypeInt64:
-		return "integer"
-	case framework.TypeDurationSecond:
-		return "duration"
-	case framework.TypeCommaStringSlice:
-		return "list of strings"
-	case framework.TypeStringSlice:
-		return "list of strings"
-	case framework.TypeCommaIntSlice:
-		return "list of integers"
-	case framework.TypeKVPairs:
-		return "map of strings"
-	case framework.TypeTime:
-		return "time"
-	case framework.TypeSlice:
-		return "list of maps"
-	case framework.TypeMap:
-		return "map"
-	case framework.TypeFloat:
-		return "number"
-	default:
-		return "unknown: " + kind.String()
-	}
+	return cmp.Or(typeNames[kind], "unknown: "+kind.String())
 }
 
 // answerType is typeName, but durations are read back as seconds.

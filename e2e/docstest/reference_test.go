@@ -38,9 +38,7 @@ var apiPages = []string{
 func paths(t *testing.T) []*framework.Path {
 	t.Helper()
 	made, err := backend.Factory(t.Context(), &logical.BackendConfig{System: logical.StaticSystemView{}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	b, ok := made.(*backend.Backend)
 	if !ok {
 		t.Fatalf("Factory returns a %T", made)
@@ -110,8 +108,6 @@ func compare(t *testing.T, file string, parts map[string]string) {
 		t.Errorf("%s differs from the code; run: go test ./e2e/docstest -run DocsReference -update", file)
 		return
 	}
-	if err := os.WriteFile(file, []byte(fresh), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, []byte(fresh), 0o644))
 	t.Logf("%s is written anew", file)
 }

@@ -44,13 +44,9 @@ func newShell(t *testing.T, at *site, dir string) *shell {
 	cmd.Env = append(client.Env, "PATH="+at.tools+":"+os.Getenv("PATH"), "PLUGIN_DIR="+at.srv.PluginDir, "LC_ALL=C")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	out, w, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	cmd.Stdout, cmd.Stderr = w, w
 	if err := cmd.Start(); err != nil {
 		t.Fatalf("start bash: %v", err)
@@ -101,7 +97,7 @@ func (s *shell) check(c command) {
 		}
 		fits := code == c.exit && (len(trimBlank(c.want)) == 0 || matches(c.want, got))
 		switch {
-		case fits, c.excused != "" && strings.Contains(strings.Join(got, "\n"), c.excused):
+		case fits, c.or != "" && strings.Contains(strings.Join(got, "\n"), c.or):
 			return
 		case c.until && time.Now().Before(deadline):
 			time.Sleep(200 * time.Millisecond)
@@ -167,17 +163,15 @@ func (s *shell) background(c command) {
 // become has the commands that follow use another token.
 func (s *shell) become(token string) {
 	s.t.Helper()
-	if _, _, err := s.run("unset BAO_TOKEN; export VAULT_TOKEN="+token, ""); err != nil {
-		s.t.Fatal(err)
-	}
+	_, _, err := s.run("unset BAO_TOKEN; export VAULT_TOKEN="+token, "")
+	must(s.t, err)
 }
 
 // stop ends what runs in the background, as Ctrl-C in its terminal does.
 func (s *shell) stop() {
 	s.t.Helper()
-	if _, _, err := s.run("kill $(jobs -p) && wait", ""); err != nil {
-		s.t.Fatal(err)
-	}
+	_, _, err := s.run("kill $(jobs -p) && wait", "")
+	must(s.t, err)
 }
 
 // holdsSecret matches tokens and leases of Vault, secret ids, claim codes, secrets of
@@ -229,8 +223,6 @@ func (s *shell) badFiles() (wrong []string) {
 		}
 		return nil
 	})
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	must(s.t, err)
 	return wrong
 }

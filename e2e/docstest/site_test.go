@@ -27,23 +27,13 @@ type site struct {
 	tools string
 }
 
-// newSite starts a server for pages with this content. It does not have the
-// engine yet.
-func newSite(t *testing.T, content string) *site {
-	t.Helper()
-	return newSiteAt(t, harness.StartDev(t, harness.Options{}), content)
-}
-
-// newSiteAt is newSite for a server that runs.
-func newSiteAt(t *testing.T, srv *harness.Server, content string) *site {
+// newSite prepares a server for pages with this content.
+func newSite(t *testing.T, srv *harness.Server, content string) *site {
 	t.Helper()
 	s := &site{srv: srv, content: content, tools: filepath.Join(srv.Dir, "tools")}
 	builds := filepath.Join(srv.Dir, "builds")
-	for _, d := range []string{s.tools, builds} {
-		if err := os.MkdirAll(d, 0o700); err != nil {
-			t.Fatal(err)
-		}
-	}
+	must(t, os.MkdirAll(s.tools, 0o700))
+	must(t, os.MkdirAll(builds, 0o700))
 	link(t, harness.Binary(t), filepath.Join(s.tools, "vault"))
 	if strings.Contains(content, "make build VERSION") {
 		for _, version := range []string{firstVersion, secondVersion} {
@@ -67,10 +57,43 @@ func newSiteAt(t *testing.T, srv *harness.Server, content string) *site {
 }
 
 // register puts the engine into the catalogue without a version, as make dev does.
-func (s *site) register(t *testing.T) {
+func register(t *testing.T, srv *harness.Server) {
 	t.Helper()
 	plugin := harness.Plugin(t, harness.PluginOptions{Version: firstVersion})
-	s.srv.RegisterPlugin(t, harness.PluginName, "", plugin.Path, plugin.SHA256)
+	srv.RegisterPlugin(t, harness.PluginName, "", plugin.Path, plugin.SHA256)
+}
+
+// mount is the engine on a dev server. Its paths are relative to apikeys/.
+type mount struct {
+	t *testing.T
+	*harness.Server
+}
+
+func newMount(t *testing.T) mount {
+	t.Helper()
+	srv := harness.StartDev(t, harness.Options{})
+	register(t, srv)
+	srv.EnableEngine(t, "apikeys", harness.PluginName)
+	return mount{t, srv}
+}
+
+func (m mount) write(path string, data map[string]any) map[string]any {
+	m.t.Helper()
+	secret, err := m.Client.Logical().WriteWithContext(m.t.Context(), "apikeys/"+path, data)
+	must(m.t, err)
+	if secret == nil {
+		return nil
+	}
+	return secret.Data
+}
+
+func (m mount) read(path string) map[string]any {
+	m.t.Helper()
+	secret, err := m.Client.Logical().ReadWithContext(m.t.Context(), "apikeys/"+path)
+	if err != nil || secret == nil {
+		m.t.Fatalf("read %s: %v, %v", path, secret, err)
+	}
+	return secret.Data
 }
 
 // typeUnsealKey has "vault operator unseal" get the unseal key as an argument, because
@@ -78,18 +101,14 @@ func (s *site) register(t *testing.T) {
 func (s *site) typeUnsealKey(t *testing.T) {
 	t.Helper()
 	cli := harness.Binary(t)
-	if err := os.Remove(filepath.Join(s.tools, "vault")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(filepath.Join(s.tools, "vault")))
 	s.tool(t, "vault", fmt.Sprintf("[ \"$*\" = 'operator unseal' ] && set -- operator unseal '%s'\nexec '%s' \"$@\"", s.srv.UnsealKey, cli))
 }
 
 // tool makes a program of this name out of a script.
 func (s *site) tool(t *testing.T, name, script string) {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(s.tools, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(s.tools, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700))
 }
 
 // checkout makes a directory that looks like a checkout after a build: bin/
@@ -97,9 +116,7 @@ func (s *site) tool(t *testing.T, name, script string) {
 func (s *site) checkout(t *testing.T) string {
 	t.Helper()
 	dir := harness.NewDir(t)
-	if err := os.Mkdir(filepath.Join(dir, "bin"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Mkdir(filepath.Join(dir, "bin"), 0o755))
 	link(t, filepath.Join(harness.Checkout(t), "docs"), filepath.Join(dir, "docs"))
 	if strings.Contains(s.content, "bin/apikeys ") {
 		link(t, harness.Apikeys(t), filepath.Join(dir, "bin", "apikeys"))
@@ -124,7 +141,13 @@ func (s *site) token(t *testing.T, policies ...string) string {
 
 func link(t *testing.T, from, to string) {
 	t.Helper()
-	if err := os.Symlink(from, to); err != nil {
+	must(t, os.Symlink(from, to))
+}
+
+// must fails the test on an error.
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
 		t.Fatal(err)
 	}
 }

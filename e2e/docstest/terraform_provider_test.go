@@ -38,9 +38,7 @@ func TestDocsTerraformKeepsTheKeysOfCustomers(t *testing.T) {
 	limited, dir := srv.Token(t, "terraform"), t.TempDir()
 	run := func(token, config, says string, args ...string) {
 		t.Helper()
-		if err := os.WriteFile(filepath.Join(dir, "main.tf"), []byte(config), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(dir, "main.tf"), []byte(config), 0o600))
 		command := exec.CommandContext(t.Context(), terraform, append(args, "-no-color", "-input=false")...)
 		command.Dir, command.Env = dir, append(srv.Command(token).Env, "CHECKPOINT_DISABLE=1")
 		if out, _ := command.CombinedOutput(); !strings.Contains(strings.Join(strings.Fields(string(out)), " "), says) {
@@ -76,9 +74,7 @@ func TestDocsTerraformKeepsTheKeysOfCustomers(t *testing.T) {
 	}
 
 	// With a lost state, Terraform adopts what is there.
-	if err := os.Remove(filepath.Join(dir, "terraform.tfstate")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(filepath.Join(dir, "terraform.tfstate")))
 	run(limited, example, "1 imported", "apply", "-auto-approve", "-var=mount_exists=true")
 	if now := srv.MustCLI(t, srv.RootToken, "read", "-field=api_key", "apikeys/static-creds/terraform-acme"); strings.TrimSpace(now) != apiKey {
 		t.Error("the customer has another key")

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"reflect"
 	"regexp"
 	"strings"
 	"testing"
@@ -26,7 +25,7 @@ func TestDocsTerraformExampleIsOnThePage(t *testing.T) {
 	t.Parallel()
 	root := harness.Checkout(t)
 	var shown []string
-	for _, b := range blocks(t, terraformPage, harness.ReadFile(t, root, terraformPage)) {
+	for _, b := range blocks(t, terraformPage) {
 		if b.lang == "hcl" {
 			shown = append(shown, strings.Join(b.body, "\n"))
 		}
@@ -41,20 +40,6 @@ func TestDocsTerraformExampleIsOnThePage(t *testing.T) {
 	}
 	if out, err := exec.Command(terraform, "fmt", "-check", "-diff", filepath.Join(root, terraformExample)).CombinedOutput(); err != nil {
 		t.Errorf("terraform fmt: %v\n%s", err, out)
-	}
-}
-
-// TestDocsAgentExamplesAreOnThePage keeps what the page shows of the examples
-// the same as the files, which the page's commands run.
-func TestDocsAgentExamplesAreOnThePage(t *testing.T) {
-	t.Parallel()
-	root := harness.Checkout(t)
-	const page = "docs/how-to/vault-agent.md"
-	files := harness.ReadFile(t, root, "docs/how-to/examples/agent-file.hcl") + harness.ReadFile(t, root, "docs/how-to/examples/agent-process.hcl")
-	for _, b := range blocks(t, page, harness.ReadFile(t, root, page)) {
-		if b.lang == "hcl" && !strings.Contains(files, strings.Join(b.body, "\n")+"\n") {
-			t.Errorf("%s:%d is in none of the examples", page, b.line)
-		}
 	}
 }
 
@@ -108,25 +93,15 @@ func endpoints(t *testing.T) []endpoint {
 // does: PUT to create and to update, GET, compare each field that was written.
 func TestDocsTerraformExampleDoesNotDrift(t *testing.T) {
 	t.Parallel()
-	srv := harness.StartDev(t, harness.Options{})
-	plugin := harness.Plugin(t, harness.PluginOptions{Version: firstVersion})
-	srv.RegisterPlugin(t, harness.PluginName, "", plugin.Path, plugin.SHA256)
-	srv.EnableEngine(t, "apikeys", harness.PluginName)
-	all := endpoints(t)
+	m, all := newMount(t), endpoints(t)
 
 	apply := func(e endpoint) {
 		t.Helper()
-		path := "apikeys/" + e.path
-		if _, err := srv.Client.Logical().WriteWithContext(t.Context(), path, e.data); err != nil {
-			t.Fatalf("write %s: %v", path, err)
-		}
-		read, err := srv.Client.Logical().ReadWithContext(t.Context(), path)
-		if err != nil || read == nil {
-			t.Fatalf("read %s: %v, %v", path, read, err)
-		}
+		m.write(e.path, e.data)
+		read := m.read(e.path)
 		for field, written := range e.data {
-			if got, want := plain(t, read.Data[field]), plain(t, written); !reflect.DeepEqual(got, want) {
-				t.Errorf("%s: %s was written as %v and reads back as %v: a difference for ever", path, field, want, got)
+			if got, want := asJSON(t, read[field]), asJSON(t, written); got != want {
+				t.Errorf("%s: %s was written as %v and reads back as %v: a difference for ever", e.path, field, want, got)
 			}
 		}
 	}
@@ -134,34 +109,26 @@ func TestDocsTerraformExampleDoesNotDrift(t *testing.T) {
 		apply(e)
 	}
 	key := all[len(all)-1]
-	creds := "apikeys/" + strings.Replace(key.path, "keys/", "static-creds/", 1)
-	before, err := srv.Client.Logical().ReadWithContext(t.Context(), creds)
-	if err != nil || before == nil {
-		t.Fatalf("read the key: %v, %v", before, err)
-	}
+	creds := strings.Replace(key.path, "keys/", "static-creds/", 1)
+	before := m.read(creds)
 	for _, e := range all {
 		apply(e) // the second apply, and every later one
 	}
-	after, err := srv.Client.Logical().ReadWithContext(t.Context(), creds)
-	if err != nil || after == nil || after.Data["api_key"] != before.Data["api_key"] {
-		t.Errorf("another apply changed the key: %v", err)
+	if m.read(creds)["api_key"] != before["api_key"] {
+		t.Error("another apply changed the key")
 	}
 	// An update answers no data, as the page says about write_fields.
-	written, err := srv.Client.Logical().WriteWithContext(t.Context(), "apikeys/"+key.path, key.data)
-	if err != nil || written != nil && len(written.Data) > 0 {
-		t.Errorf("an update of a key answers: %v, %v", written, err)
+	if written := m.write(key.path, key.data); len(written) > 0 {
+		t.Errorf("an update of a key answers: %v", written)
 	}
-	passedOn(t, srv, "apikeys/"+key.path, creds)
+	passedOn(t, m, key.path, creds)
 	// A plan sees that somebody has revoked all versions, and applying it revives none.
-	if _, err := srv.Client.Logical().WriteWithContext(t.Context(), "apikeys/"+strings.Replace(key.path, "keys/", "revoke/", 1), map[string]any{"all": true, "force": true}); err != nil {
-		t.Fatalf("revoke all versions: %v", err)
+	m.write(strings.Replace(key.path, "keys/", "revoke/", 1), map[string]any{"all": true, "force": true})
+	if ended := m.read(key.path); key.data["ended"] != false || ended["ended"] != true {
+		t.Errorf("after the revocation of all versions a plan sees no difference: %v", ended)
 	}
-	ended, err := srv.Client.Logical().ReadWithContext(t.Context(), "apikeys/"+key.path)
-	if err != nil || ended == nil || key.data["ended"] != false || ended.Data["ended"] != true {
-		t.Errorf("after the revocation of all versions a plan sees no difference: %v, %v", ended, err)
-	}
-	evaluated(t, srv, "apikeys/"+key.path, "revoked", "0")
-	if _, err := srv.Client.Logical().WriteWithContext(t.Context(), "apikeys/"+key.path, key.data); err == nil || !strings.Contains(err.Error(), "rotate/") {
+	evaluated(t, m, key.path, "revoked", "0")
+	if _, err := m.Client.Logical().WriteWithContext(t.Context(), "apikeys/"+key.path, key.data); err == nil || !strings.Contains(err.Error(), "rotate/") {
 		t.Errorf("applying it answers %v", err)
 	}
 }
@@ -169,35 +136,22 @@ func TestDocsTerraformExampleDoesNotDrift(t *testing.T) {
 // passedOn checks that current_version changes with each rotation, because the example
 // passes the key on when it does. The answer that has it must hold no key, because
 // Terraform stores it in its state.
-func passedOn(t *testing.T, srv *harness.Server, key, creds string) {
+func passedOn(t *testing.T, m mount, key, creds string) {
 	t.Helper()
 	versions := map[string]string{}
 	for range 2 {
-		stored, err := srv.Client.Logical().ReadWithContext(t.Context(), key)
-		if err != nil || stored == nil {
-			t.Fatalf("read %s: %v", key, err)
-		}
-		current, err := srv.Client.Logical().ReadWithContext(t.Context(), creds)
-		if err != nil || current == nil {
-			t.Fatalf("read %s: %v", creds, err)
-		}
-		text, err := json.Marshal(stored.Data)
-		if err != nil {
-			t.Fatal(err)
-		}
-		apiKey, _ := current.Data["api_key"].(string)
-		if apiKey == "" || strings.Contains(string(text), apiKey) {
+		stored := m.read(key)
+		apiKey, _ := m.read(creds)["api_key"].(string)
+		if apiKey == "" || strings.Contains(asJSON(t, stored), apiKey) {
 			t.Fatalf("%s answers no key, or %s answers one", creds, key)
 		}
-		version, isNumber := stored.Data["current_version"].(json.Number)
+		version, isNumber := stored["current_version"].(json.Number)
 		if other, taken := versions[version.String()]; !isNumber || taken && other != apiKey {
-			t.Errorf("current_version is %v for two keys", stored.Data["current_version"])
+			t.Errorf("current_version is %v for two keys", stored["current_version"])
 		}
 		versions[version.String()] = apiKey
-		evaluated(t, srv, key, apiKey, version.String())
-		if _, err := srv.Client.Logical().WriteWithContext(t.Context(), strings.Replace(key, "/keys/", "/rotate/", 1), nil); err != nil {
-			t.Fatal(err)
-		}
+		evaluated(t, m, key, apiKey, version.String())
+		m.write(strings.Replace(key, "keys/", "rotate/", 1), nil)
 	}
 	if len(versions) != 2 {
 		t.Errorf("a rotation left current_version as it was: the new key would not be passed on")
@@ -206,7 +160,7 @@ func passedOn(t *testing.T, srv *harness.Server, key, creds string) {
 
 // evaluated has terraform evaluate the expressions with which the example passes a key
 // on, and reads the path that they lead to. It logs a skip if terraform is not installed.
-func evaluated(t *testing.T, srv *harness.Server, key, wantSecret, wantVersion string) {
+func evaluated(t *testing.T, m mount, key, wantSecret, wantVersion string) {
 	t.Helper()
 	terraform, err := exec.LookPath("terraform")
 	if err != nil {
@@ -216,28 +170,16 @@ func evaluated(t *testing.T, srv *harness.Server, key, wantSecret, wantVersion s
 	example := oneCustomer(t)
 	// read returns the attribute data of vault_generic_secret: texts, and other values as JSON.
 	read := func(path string) map[string]any {
-		answer, err := srv.Client.Logical().ReadWithContext(t.Context(), path)
-		if err != nil || answer == nil {
-			t.Fatalf("the example reads %s: %v, %v", path, answer, err)
-		}
 		data := map[string]any{}
-		for name, value := range answer.Data {
-			text, isText := value.(string)
-			if !isText {
-				encoded, err := json.Marshal(value)
-				if err != nil {
-					t.Fatal(err)
-				}
-				text = string(encoded)
-			}
-			data[name] = text
+		for name, value := range m.read(path) {
+			data[name] = asText(t, value)
 		}
 		return data
 	}
 	acme := func(v map[string]any) map[string]any { return map[string]any{"acme": v} }
 	known := map[string]any{
 		"vault_mount":            map[string]any{"apikeys": map[string]any{"path": "apikeys"}},
-		"vault_generic_endpoint": acme(map[string]any{"id": key}),
+		"vault_generic_endpoint": acme(map[string]any{"id": "apikeys/" + key}),
 		"data":                   map[string]any{"vault_generic_secret": acme(map[string]any{"data": read(key)})},
 	}
 	evaluate := func(attribute string) string {
@@ -245,14 +187,9 @@ func evaluated(t *testing.T, srv *harness.Server, key, wantSecret, wantVersion s
 		if expression == nil {
 			t.Fatalf("the example has no %s", attribute)
 		}
-		locals, err := json.Marshal(map[string]any{"locals": known})
-		if err != nil {
-			t.Fatal(err)
-		}
+		locals := []byte(asJSON(t, map[string]any{"locals": known}))
 		dir := t.TempDir()
-		if err := os.WriteFile(filepath.Join(dir, "known.tf.json"), locals, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(dir, "known.tf.json"), locals, 0o600))
 		console := exec.Command(terraform, "console")
 		console.Dir = dir
 		console.Stdin = strings.NewReader(regexp.MustCompile(`\b(vault_mount|vault_generic_endpoint|(?:data|ephemeral)\.vault_generic_secret)\.`).
@@ -264,22 +201,28 @@ func evaluated(t *testing.T, srv *harness.Server, key, wantSecret, wantVersion s
 		return strings.Trim(strings.TrimSpace(string(out)), `"`)
 	}
 	path := evaluate(`ephemeral "vault_generic_secret" "acme" \{.*?\n  path`)
+	path, inMount := strings.CutPrefix(path, "apikeys/")
+	if !inMount {
+		t.Fatalf("the example reads %s", path)
+	}
 	known["ephemeral"] = map[string]any{"vault_generic_secret": acme(map[string]any{"data": read(path)})}
 	if secret, version := evaluate("secret_string_wo"), evaluate("secret_string_wo_version"); secret != wantSecret || version != wantVersion {
 		t.Errorf("the example passes on version %s, want %s, or another key", version, wantVersion)
 	}
 }
 
-// plain converts v to JSON and back, so that values of different Go types can be compared.
-func plain(t *testing.T, v any) any {
+// asText returns a string as it is, and any other value as JSON.
+func asText(t *testing.T, v any) string {
+	t.Helper()
+	if s, isText := v.(string); isText {
+		return s
+	}
+	return asJSON(t, v)
+}
+
+func asJSON(t *testing.T, v any) string {
 	t.Helper()
 	b, err := json.Marshal(v)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var out any
-	if err := json.Unmarshal(b, &out); err != nil {
-		t.Fatal(err)
-	}
-	return out
+	must(t, err)
+	return string(b)
 }
