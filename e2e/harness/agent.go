@@ -44,10 +44,6 @@ func (s *Server) StartAgent(t testing.TB, hcl string) *Agent {
 	return a
 }
 
-// Log returns everything that Agent, and the process that it supervises, have written
-// so far.
-func (a *Agent) Log() string { return a.proc.readLog() }
-
 // Running reports whether Agent still runs.
 func (a *Agent) Running() bool { return a.proc.alive() }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/hashicorp/vault/api"
@@ -42,14 +41,4 @@ func (a *Audit) Text(t testing.TB) string {
 		t.Fatalf("read the audit log: %v", err)
 	}
 	return string(b)
-}
-
-// Lines returns the lines of Text. Each is a JSON object.
-func (a *Audit) Lines(t testing.TB) []string {
-	t.Helper()
-	text := strings.TrimRight(a.Text(t), "\n")
-	if text == "" {
-		return nil
-	}
-	return strings.Split(text, "\n")
 }
