@@ -8,8 +8,6 @@ package bench_test
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -19,10 +17,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
 )
@@ -84,25 +83,36 @@ func serve(b *testing.B, srv *harness.Server) *target {
 // mount builds ./plugin with tags, registers it under a name, and mounts it.
 func (t *target) mount(b *testing.B, path, name string, tags ...string) {
 	b.Helper()
-	bin := filepath.Join(b.TempDir(), "plugin")
-	build := exec.Command("go", "build", "-trimpath", "-tags", strings.Join(tags, ","), "-ldflags", "-s -w", "-o", bin, "./plugin")
+	bin := goBuild(b, "./plugin", "-tags", strings.Join(tags, ","), "-ldflags", "-s -w")
+	sum, err := harness.FileSHA256(bin)
+	must(b, err)
+	t.srv.RegisterPlugin(b, name, "", bin, sum)
+	t.srv.EnableEngine(b, path, name)
+}
+
+// goBuild builds a program, and returns its path.
+func goBuild(b *testing.B, dir string, flags ...string) string {
+	b.Helper()
+	bin := filepath.Join(b.TempDir(), filepath.Base(dir))
+	build := exec.Command("go", slices.Concat([]string{"build", "-trimpath", "-o", bin}, flags, []string{dir})...)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
-		b.Fatalf("build the plugin: %v\n%s", err, out)
+		b.Fatalf("build %s: %v\n%s", dir, err, out)
 	}
-	content, err := os.ReadFile(bin)
+	return bin
+}
+
+// put makes a write that has to succeed.
+func (t *target) put(b *testing.B, path string, data map[string]any) {
+	b.Helper()
+	_, err := t.srv.Client.Logical().Write(path, data)
 	must(b, err)
-	sum := sha256.Sum256(content)
-	t.srv.RegisterPlugin(b, name, "", bin, hex.EncodeToString(sum[:]))
-	t.srv.EnableEngine(b, path, name)
 }
 
 // makeKeys makes the keys client-from to client-(to-1) of a mount, and returns them.
 func (t *target) makeKeys(b *testing.B, path string, from, to int) []string {
 	b.Helper()
-	if _, err := t.srv.Client.Logical().Write(path+"/roles/partner", map[string]any{"prefix": "tm_live", "scopes": "orders:read,orders:write"}); err != nil {
-		b.Fatal(err)
-	}
+	t.put(b, path+"/roles/partner", map[string]any{"prefix": "tm_live", "scopes": "orders:read,orders:write"})
 	var keys []string
 	for i := from; i < to; i++ {
 		made, err := t.srv.Client.Logical().Write(fmt.Sprintf("%s/keys/client-%d", path, i), map[string]any{"role": "partner"})
@@ -162,28 +172,21 @@ func (t *target) run(b *testing.B, l load) time.Duration {
 	ctx, cancel := context.WithTimeout(b.Context(), runLimit)
 	defer cancel()
 	var next atomic.Int64
-	var workers sync.WaitGroup
-	failures := make(chan error, connections)
+	var workers errgroup.Group
 	begin := time.Now()
 	for range l.connections {
-		workers.Go(func() {
+		workers.Go(func() (err error) {
 			answer := bytes.NewBuffer(make([]byte, 0, 64<<10))
-			for i := next.Add(1); i <= int64(l.requests); i = next.Add(1) {
-				if err := t.send(ctx, l, int(i), answer); err != nil {
-					failures <- err
-					return
-				}
+			for i := next.Add(1); i <= int64(l.requests) && err == nil; i = next.Add(1) {
+				err = t.send(ctx, l, int(i), answer)
 			}
+			return err
 		})
 	}
-	workers.Wait()
-	took := time.Since(begin)
-	select {
-	case err := <-failures:
+	if err := workers.Wait(); err != nil {
 		b.Fatalf("%s: %v", l.path, err)
-	default:
 	}
-	return took
+	return time.Since(begin)
 }
 
 func (t *target) send(ctx context.Context, l load, i int, answer *bytes.Buffer) error {
@@ -207,10 +210,10 @@ func (t *target) send(ctx context.Context, l load, i int, answer *bytes.Buffer) 
 	return nil
 }
 
-// compare runs two loads in turn, and returns how many times as many keys per second
-// the first one checks: the median of all rounds, the least and the most. The loads
-// also take turns within a round, so that other work of the machine slows down both.
-func (t *target) compare(b *testing.B, first, second load) (median, least, most float64) {
+// report runs two loads in turn, publishes how many times as many keys per second the first
+// one checks, and fails if the median of all rounds is below the budget. The loads also take
+// turns within a round, so that other work of the machine slows down both.
+func (t *target) report(b *testing.B, what string, first, second load, budget float64) {
 	b.Helper()
 	t.run(b, first) // warm up both
 	t.run(b, second)
@@ -230,39 +233,13 @@ func (t *target) compare(b *testing.B, first, second load) (median, least, most 
 		ratios = append(ratios, perKey*y.Seconds()/x.Seconds())
 	}
 	slices.Sort(ratios)
-	return ratios[rounds/2], ratios[0], ratios[rounds-1]
-}
-
-// report publishes the ratio of two loads, and fails if it is below the budget. A
-// budget of 0 means none.
-func (t *target) report(b *testing.B, what string, first, second load, budget float64) {
-	b.Helper()
-	median, least, most := t.compare(b, first, second)
-	verdict := fmt.Sprintf("budget at least %.1f | ok", budget)
-	switch {
-	case budget == 0:
-		verdict = "no budget"
-	case median < budget:
-		verdict = fmt.Sprintf("budget at least %.1f | UNDER", budget)
-		b.Errorf("%s: %.2f, budget %.1f", what, median, budget)
-	}
-	_, _ = fmt.Fprintf(os.Stdout, "\n%s: %.2f (median of %d runs in turn, %.2f to %.2f) | %s\n", what, median, rounds, least, most, verdict)
-	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(median, "ratio")
+	tell(b, what, ratios[rounds/2], ratios, fmt.Sprintf("at least %.1f", budget), ratios[rounds/2] >= budget)
 }
 
 func BenchmarkVerifyAgainstNoOp(b *testing.B) {
 	t := start(b)
 	t.report(b, "verify against a no-op write of the same plugin, requests per second over 16 connections",
 		t.single(b, "apikeys/verify", `"valid":true`, 400), t.single(b, "apikeys/noop", `"ok":true`, 400), leastOfNoOp)
-}
-
-// BenchmarkVerifyAgainstFloor compares with the least that a write to any
-// plugin can cost: Vault's own part of it and the way to the plugin.
-func BenchmarkVerifyAgainstFloor(b *testing.B) {
-	t := start(b)
-	t.report(b, "verify against an answer before the engine looks at the request, requests per second over 16 connections",
-		t.single(b, "apikeys/verify", `"valid":true`, 400), t.single(b, "apikeys/floor", `"ok":true`, 400), 0)
 }
 
 // BenchmarkVerifyAgainstUncounted measures what it costs to count uses by key, version
@@ -289,13 +266,4 @@ func BenchmarkBatchAgainstSingle(b *testing.B) {
 	batch, single := t.batch(b, 25), t.single(b, "apikeys/verify", `"valid":true`, 200)
 	batch.connections, single.connections = 1, 1
 	t.report(b, "verify in batches of 100 against one by one, keys per second of one caller", batch, single, leastByBatch)
-}
-
-// BenchmarkBatchAgainstSingleSaturated is the same with callers that keep all
-// processors busy. Then the amount of work decides, and no longer the time that a
-// caller waits. Nearly all work for a batch is Vault's own reading and writing of JSON.
-func BenchmarkBatchAgainstSingleSaturated(b *testing.B) {
-	t := start(b)
-	t.report(b, "verify in batches of 100 against one by one, keys per second over 16 connections",
-		t.batch(b, 64), t.single(b, "apikeys/verify", `"valid":true`, 400), 0)
 }

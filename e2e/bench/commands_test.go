@@ -34,12 +34,6 @@ const (
 	screenLines = 50
 )
 
-// manyKeys is BENCH_KEYS, or 100,000.
-func manyKeys(b *testing.B) int {
-	b.Helper()
-	return harness.EnvNumber(b, "BENCH_KEYS", 1, 100_000)
-}
-
 // importKeys imports n keys of customers, each with a contact.
 func (t *target) importKeys(b *testing.B, n int) {
 	b.Helper()
@@ -62,9 +56,7 @@ func (t *target) importKeys(b *testing.B, n int) {
 			return err
 		})
 	}
-	if err := group.Wait(); err != nil {
-		b.Fatal(err)
-	}
+	must(b, group.Wait())
 }
 
 // command records a run of apikeys.
@@ -146,7 +138,7 @@ func (t *target) beside(b *testing.B, l load) float64 {
 // keys there are, 100,000 if it is not set.
 func BenchmarkCommandsForPeople(b *testing.B) {
 	t := start(b)
-	n := manyKeys(b)
+	n := harness.EnvNumber(b, "BENCH_KEYS", 1, 100_000)
 	began := time.Now()
 	t.importKeys(b, n)
 	_, _ = fmt.Fprintf(os.Stdout, "\n%d keys imported in %s\n", n, time.Since(began).Round(time.Second))

@@ -28,13 +28,8 @@ const mostWithAge = 1.5
 func BenchmarkDailyChecks(b *testing.B) {
 	t := start(b)
 	vault := t.srv.Client.Logical()
-	write := func(path string, data map[string]any) {
-		if _, err := vault.Write("apikeys/"+path, data); err != nil {
-			b.Fatal(err)
-		}
-	}
 	rotate := func() {
-		write("roles/partner/rotate", map[string]any{"force": true})
+		t.put(b, "apikeys/roles/partner/rotate", map[string]any{"force": true})
 		harness.Eventually(b, 10*time.Minute, time.Second, func() error {
 			job, err := vault.Read("apikeys/roles/partner/rotate")
 			if err == nil && (job.Data["finished_time"] == nil || fmt.Sprint(job.Data["failed"]) != "0") {
@@ -76,7 +71,7 @@ func BenchmarkDailyChecks(b *testing.B) {
 		}
 	}
 	// Each rotation ends the version before the previous one for good, as the months between rotations do.
-	write("roles/partner", map[string]any{"overlap_period": "168h", "max_accepted_versions": 2, "rollback_window": 0})
+	t.put(b, "apikeys/roles/partner", map[string]any{"overlap_period": "168h", "max_accepted_versions": 2, "rollback_window": 0})
 	n := harness.EnvNumber(b, "BENCH_KEYS", 1, 20_000)
 	t.importKeys(b, n)
 	measure(5, func() {})
@@ -129,9 +124,7 @@ func (t *target) firstPage(b *testing.B) func() error {
 		return "", errors.Join(fmt.Errorf("%s answers %.500s", path, text), err, response.Body.Close())
 	}
 	session, err := post("/session", "", `{"link":"`+link[2]+`"}`, regexp.MustCompile(`"session":"(\w+)"`))
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	return func() error {
 		_, err := post("/view", session, `{"page":"overview"}`, regexp.MustCompile(`(The next seven days)`))
 		return err

@@ -44,18 +44,14 @@ func startRaft(b *testing.B) *target {
 // leakyRole imports keys of a role of their own, which each round replaces.
 func (t *target) leakyRole(b *testing.B) {
 	b.Helper()
-	if _, err := t.srv.Client.Logical().Write("apikeys/roles/leaky", map[string]any{"overlap_period": "1h"}); err != nil {
-		b.Fatal(err)
-	}
+	t.put(b, "apikeys/roles/leaky", map[string]any{"overlap_period": "1h"})
 	var items []any
 	for i := range leaked {
 		secret := make([]byte, 20)
 		_, _ = rand.Read(secret)
 		items = append(items, map[string]any{"name": fmt.Sprintf("leaky-%d", i), "role": "leaky", "import_key": "legacy-" + hex.EncodeToString(secret)})
 	}
-	if _, err := t.srv.Client.Logical().Write("apikeys/import", map[string]any{"batch_input": items}); err != nil {
-		b.Fatal(err)
-	}
+	t.put(b, "apikeys/import", map[string]any{"batch_input": items})
 }
 
 // replace has an incident replace the keys of leakyRole, and returns how long that took.

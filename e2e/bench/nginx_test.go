@@ -140,9 +140,7 @@ func (n *atNginx) revoke(b *testing.B) {
 	if status := ask(); status != http.StatusOK {
 		b.Fatalf("a key that will be revoked is answered %d", status)
 	}
-	if _, err := n.srv.Client.Logical().Write("apikeys/revoke/client-0", map[string]any{"all": true, "force": true}); err != nil {
-		b.Fatal(err)
-	}
+	n.put(b, "apikeys/revoke/client-0", map[string]any{"all": true, "force": true})
 	revoked := time.Now()
 	for ask() == http.StatusOK && time.Since(revoked) < 4*revokedWithin {
 	}
@@ -213,29 +211,23 @@ route "orders" {
 		Bin: harness.Apikeys(b), Args: []string{"gateway", "-config=" + config}, Env: []string{"VAULT_TOKEN=" + t.token}, Dir: n.dir,
 		Ready: func() error { return answersOK("http://" + admin + "/-/ready") },
 	})
-	bareBin := filepath.Join(n.dir, "bare")
-	build := exec.Command("go", "build", "-trimpath", "-o", bareBin, "./bare")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		b.Fatalf("build ./bare: %v\n%s", err, out)
-	}
+	bareBin := goBuild(b, "./bare")
 	harness.StartProgram(b, harness.ProgramOptions{
 		Bin: bareBin, Args: []string{bare}, Dir: n.dir, Ready: func() error { return answersOK("http://" + bare) },
 	})
 
 	servers := n.server(b, alone, "server { listen LISTEN; location / { proxy_pass http://api; proxy_http_version 1.1; proxy_set_header Connection \"\"; } }")
-	docs, err := os.ReadFile("../../docs/how-to/gateway/nginx.conf")
-	must(b, err)
+	docs := harness.ReadFile(b, "../../docs/how-to/gateway/nginx.conf")
 	for i, s := range []struct{ name, auth string }{{bySocket, socket}, {byTCP, gateway}, {withBare, bare}} {
 		servers += n.server(b, s.name, strings.NewReplacer("127.0.0.1:8000", "LISTEN", "127.0.0.1:9180", s.auth, "127.0.0.1:8080", upstream,
-			"apikeys_", fmt.Sprintf("apikeys%d_", i), "upstream api ", fmt.Sprintf("upstream api%d ", i), "http://api;", fmt.Sprintf("http://api%d;", i)).Replace(string(docs)))
+			"apikeys_", fmt.Sprintf("apikeys%d_", i), "upstream api ", fmt.Sprintf("upstream api%d ", i), "http://api;", fmt.Sprintf("http://api%d;", i)).Replace(docs))
 	}
 	modules, lua := n.luaAndRedis(b, t.keys)
 	if lua != "" {
 		script, err := filepath.Abs("../../docs/how-to/gateway/nginx-cache.lua")
 		must(b, err)
 		lua += n.server(b, byCache, strings.NewReplacer("#cache ", "", "/etc/nginx/nginx-cache.lua", script,
-			"127.0.0.1:8000", "LISTEN", "127.0.0.1:9180", socket, "127.0.0.1:8080", upstream, "upstream api ", "upstream cached ", "http://api;", "http://cached;").Replace(string(docs)))
+			"127.0.0.1:8000", "LISTEN", "127.0.0.1:9180", socket, "127.0.0.1:8080", upstream, "upstream api ", "upstream cached ", "http://api;", "http://cached;").Replace(docs))
 	}
 	n.write(b, "nginx.conf", fmt.Sprintf(`%s
 user root; # as who started it; it has no effect for others
@@ -288,10 +280,9 @@ func (n *atNginx) luaAndRedis(b *testing.B, keys []string) (modules, server stri
 	if out, err := load.CombinedOutput(); err != nil || strings.Count(string(out), "OK") != len(keys) {
 		b.Fatalf("fill Redis: %v\n%.300s", err, out)
 	}
-	conf, err := os.ReadFile("nginx/lua_redis.conf")
-	must(b, err)
+	conf := harness.ReadFile(b, "nginx/lua_redis.conf")
 	return "load_module /usr/lib/nginx/modules/ndk_http_module.so;\nload_module " + luaModule + ";",
-		n.server(b, byLua, strings.ReplaceAll(string(conf), "REDIS", socket))
+		n.server(b, byLua, strings.ReplaceAll(conf, "REDIS", socket))
 }
 
 func (n *atNginx) write(b *testing.B, name, content string) string {

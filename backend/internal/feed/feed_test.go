@@ -22,7 +22,7 @@ import (
 
 const maxWriteDelay = time.Minute
 
-func newFeed(t testing.TB) (*feed.Feed, *clock.Manual) {
+func newFeed(t *testing.T) (*feed.Feed, *clock.Manual) {
 	t.Helper()
 	c := clock.NewManual(time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC))
 	f, err := feed.New(rand.Reader, c.Elapsed, maxWriteDelay)
@@ -67,12 +67,14 @@ func TestWhatCannotBeToldIsAReset(t *testing.T) {
 	f, _ := newFeed(t)
 	f.Keys().Changed("a")
 	here := f.Position()
+	other, _ := newFeed(t)
+	other.Keys().Changed("a")
 	for name, p := range map[string]feed.Position{
 		"the first question":     {},
 		"an unknown epoch":       {Epoch: "other", Seq: 1},
 		"a number never given":   {Epoch: here.Epoch, Seq: here.Seq + 1},
 		"the highest number":     {Epoch: here.Epoch, Seq: ^uint64(0)},
-		"another engine's epoch": otherEpoch(t),
+		"another engine's epoch": other.Position(),
 	} {
 		if d := f.Since(p); !d.Reset || d.Position != here || len(d.Keys) > 0 {
 			t.Errorf("%s: %+v, want a reset to %+v", name, d, here)
@@ -83,12 +85,6 @@ func TestWhatCannotBeToldIsAReset(t *testing.T) {
 	if d := f.Since(here); !d.Reset || d.Epoch == here.Epoch {
 		t.Errorf("after a new beginning: %+v", d)
 	}
-}
-
-func otherEpoch(t *testing.T) feed.Position {
-	other, _ := newFeed(t)
-	other.Keys().Changed("a")
-	return other.Position()
 }
 
 // TestTheRingWraps checks that changes are forgotten only when newer ones have taken their
@@ -340,26 +336,5 @@ func TestWhoeverReadsTheNumberFirstMissesNothing(t *testing.T) {
 		if h.value != rounds {
 			t.Errorf("key %d is held as of write %d, seq %d, and the last of %d was never told", k, h.value, h.seq, rounds)
 		}
-	}
-}
-
-func BenchmarkPublish(b *testing.B) {
-	f, _ := newFeed(b)
-	keys := f.Keys()
-	b.ReportAllocs()
-	for b.Loop() {
-		keys.Changed("Exam9leKey1d")
-	}
-}
-
-func BenchmarkSinceNothing(b *testing.B) {
-	f, _ := newFeed(b)
-	for range feed.Size {
-		f.Keys().Changed("Exam9leKey1d")
-	}
-	at := f.Position()
-	b.ReportAllocs()
-	for b.Loop() {
-		_ = f.Since(at)
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/rollover"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/deploytest"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
 )
 
@@ -91,34 +92,15 @@ func TestVerificationsAreCountedByRoleAndCode(t *testing.T) {
 }
 
 func TestACountedVerificationAllocatesNothing(t *testing.T) {
-	t.Parallel()
 	m := New(clock.NewManual(epoch), "", "")
 	role := "trading"
 	m.Count("verifications", role, string(record.CodeValid), 1)
-	// Other tests run at the same time, so a benchmark counts the allocations.
-	result := testing.Benchmark(func(b *testing.B) {
-		b.ReportAllocs()
-		for b.Loop() {
-			m.Count("verifications", role, string(record.CodeInsufficientScope), 1)
-			m.Count("verifications", "", string(record.CodeNotFound), 1)
-		}
-	})
-	if result.N > 1000 && result.AllocsPerOp() > 0 {
-		t.Errorf("%d allocations for two verifications", result.AllocsPerOp())
+	if n := testing.AllocsPerRun(1000, func() {
+		m.Count("verifications", role, string(record.CodeInsufficientScope), 1)
+		m.Count("verifications", "", string(record.CodeNotFound), 1)
+	}); n > 0 {
+		t.Errorf("%v allocations for two verifications", n)
 	}
-}
-
-func BenchmarkVerified(b *testing.B) {
-	m := New(clock.NewManual(epoch), "", "")
-	for i := range 100 {
-		m.Count("verifications", fmt.Sprint("role", i), string(record.CodeValid), 1)
-	}
-	b.ReportAllocs()
-	b.RunParallel(func(pb *testing.PB) {
-		for pb.Next() {
-			m.Count("verifications", "role50", string(record.CodeValid), 1)
-		}
-	})
 }
 
 func TestRolesAreBounded(t *testing.T) {
@@ -414,6 +396,12 @@ func full(t *testing.T) []*dto.MetricFamily {
 		t.Fatal(err)
 	}
 	return families
+}
+
+func TestAlertsAndTheDashboardAskForWhatThereIs(t *testing.T) {
+	t.Parallel()
+	deploytest.SeriesOf("../../..", full(t)).CheckAlerts(t, "apikeys")
+	deploytest.SeriesOf("../../..", full(t)).CheckDashboard(t, "apikeys.json")
 }
 
 func TestMetricsFollowTheConventions(t *testing.T) {

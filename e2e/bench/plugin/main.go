@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: MPL-2.0
 
-// Command plugin is the engine with three more paths, for benchmarks alone. The cost of
-// verify is compared with two of them: noop, an ordinary path of the engine that takes
-// the fields of verify and does nothing, and floor, which is answered before the engine
-// sees the request. The writes of jobs are compared with those of the path writes.
+// Command plugin is the engine with two more paths, for benchmarks alone. The cost of
+// verify is compared with noop, an ordinary path of the engine that takes the fields of
+// verify and does nothing. The writes of jobs are compared with those of the path writes.
 //
 // Built with the tag apikeys_uncounted, verify does not count use.
 package main
@@ -54,7 +53,7 @@ func factory(ctx context.Context, conf *logical.BackendConfig) (logical.Backend,
 	return b, nil
 }
 
-// bare is the engine with floor before it, on a storage that counts writes.
+// bare is the engine on a storage that counts writes.
 type bare struct {
 	*backend.Backend
 	writes *atomic.Int64
@@ -64,26 +63,6 @@ type bare struct {
 func (b *bare) Initialize(ctx context.Context, req *logical.InitializationRequest) error {
 	return b.Backend.Initialize(ctx, &logical.InitializationRequest{Storage: counted{req.Storage, b.writes}})
 }
-
-const floor = "floor"
-
-// HandleExistenceCheck answers for floor that there is no existence check.
-func (b *bare) HandleExistenceCheck(ctx context.Context, req *logical.Request) (found, exists bool, err error) {
-	if req.Path == floor {
-		return false, false, nil
-	}
-	return b.Backend.HandleExistenceCheck(ctx, req)
-}
-
-// HandleRequest answers floor, and passes all other requests to the engine.
-func (b *bare) HandleRequest(ctx context.Context, req *logical.Request) (*logical.Response, error) {
-	if req.Path == floor {
-		return nothing(), nil
-	}
-	return b.Backend.HandleRequest(ctx, req)
-}
-
-func nothing() *logical.Response { return &logical.Response{Data: map[string]any{"ok": true}} }
 
 func noop() *framework.Path {
 	return &framework.Path{
@@ -95,7 +74,7 @@ func noop() *framework.Path {
 		Operations: map[logical.Operation]framework.OperationHandler{
 			logical.UpdateOperation: &framework.PathOperation{
 				Callback: func(context.Context, *logical.Request, *framework.FieldData) (*logical.Response, error) {
-					return nothing(), nil
+					return &logical.Response{Data: map[string]any{"ok": true}}, nil
 				},
 			},
 		},
