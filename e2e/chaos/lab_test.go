@@ -104,6 +104,15 @@ func (l *lab) dial(as, node, link int) *net.TCPConn {
 	return conn
 }
 
+// talk dials, and checks that the connection passes data.
+func (l *lab) talk(as, node, link int) *net.TCPConn {
+	l.t.Helper()
+	conn := l.dial(as, node, link)
+	send(l.t, conn, "hello")
+	get(l.t, conn, "hello")
+	return conn
+}
+
 func startEcho(t testing.TB, addr string) *echo {
 	t.Helper()
 	l, err := net.Listen("tcp4", addr)
@@ -155,9 +164,8 @@ func (e *echo) connections() int {
 
 func send(t *testing.T, conn net.Conn, text string) {
 	t.Helper()
-	if _, err := io.WriteString(conn, text); err != nil {
-		t.Fatal(err)
-	}
+	_, err := io.WriteString(conn, text)
+	must(t, err)
 }
 
 // get fails the test unless it reads the text.

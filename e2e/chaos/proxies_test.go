@@ -20,9 +20,7 @@ import (
 func TestWhatIsCutPassesWhenItIsMended(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	conn := l.dial(0, 1, toNodes)
-	send(t, conn, "before")
-	get(t, conn, "before")
+	conn := l.talk(0, 1, toNodes)
 
 	must(t, l.p.setLink(1, toNodes, false))
 	send(t, conn, "during")
@@ -64,9 +62,7 @@ func TestWhichWaysAreCut(t *testing.T) {
 			l := newLab(t)
 			conns := map[route]net.Conn{}
 			for _, r := range routes {
-				conns[r] = l.dial(r.from, r.to, r.link)
-				send(t, conns[r], "1")
-				get(t, conns[r], "1")
+				conns[r] = l.talk(r.from, r.to, r.link)
 			}
 			must(t, test.set(l.p, false))
 			for _, r := range routes {
@@ -97,9 +93,7 @@ func TestAFrontOutlivesWhatIsBehindIt(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	behind, front := l.at(1, toClients)
-	conn := l.dial(outside, 1, toClients)
-	send(t, conn, "1")
-	get(t, conn, "1")
+	conn := l.talk(outside, 1, toClients)
 	behind.stop()
 	ended(t, conn)
 	must(t, conn.Close())
@@ -107,20 +101,14 @@ func TestAFrontOutlivesWhatIsBehindIt(t *testing.T) {
 	l.hasFlows(0)
 
 	startEcho(t, behind.addr)
-	conn = l.dial(outside, 1, toClients)
-	send(t, conn, "2")
-	get(t, conn, "2")
+	l.talk(outside, 1, toClients)
 }
 
 func TestAnEndThatGoesIsNotNoticedThroughACut(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	behind, _ := l.at(1, toNodes)
-	stays, goes, resets := l.dial(0, 1, toNodes), l.dial(0, 1, toNodes), l.dial(0, 1, toNodes)
-	for _, conn := range []net.Conn{stays, goes, resets} {
-		send(t, conn, "1")
-		get(t, conn, "1")
-	}
+	stays, goes, resets := l.talk(0, 1, toNodes), l.talk(0, 1, toNodes), l.talk(0, 1, toNodes)
 	must(t, l.p.setLink(0, toNodes, false))
 	send(t, goes, "2")
 	must(t, goes.Close())
@@ -239,11 +227,7 @@ func TestWhoIsUnknownIsHungUpOn(t *testing.T) {
 func TestProxiesLeaveNothing(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	idle, cut := l.dial(0, 1, toNodes), l.dial(0, 2, toNodes)
-	for _, conn := range []net.Conn{idle, cut} {
-		send(t, conn, "1")
-		get(t, conn, "1")
-	}
+	idle, cut := l.talk(0, 1, toNodes), l.talk(0, 2, toNodes)
 	must(t, l.p.setLink(2, toNodes, false))
 	send(t, cut, "2")
 	waiting := l.dial(1, 2, toNodes)

@@ -5,6 +5,7 @@ package demo_test
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,18 +18,14 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
 )
 
-// program builds the demo and returns its path. Unlike `go run`, it gets signals itself.
-func program(t *testing.T) string {
+// command builds the demo, and returns its command, its output and its TMPDIR. Unlike
+// `go run`, it gets signals itself.
+func command(ctx context.Context, t *testing.T, args ...string) (*exec.Cmd, *strings.Builder, string) {
 	t.Helper()
 	bin := filepath.Join(t.TempDir(), "demo")
 	if out, err := exec.Command("go", "build", "-o", bin, "../../scripts/demo").CombinedOutput(); err != nil {
 		t.Fatalf("build the demo: %v\n%s", err, out)
 	}
-	return bin
-}
-
-func command(ctx context.Context, t *testing.T, bin string, args ...string) (*exec.Cmd, *strings.Builder, string) {
-	t.Helper()
 	tmp, err := os.MkdirTemp("", "demo-")
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +52,7 @@ func play(t *testing.T, args ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	cmd, out, tmp := command(ctx, t, program(t), args...)
+	cmd, out, tmp := command(ctx, t, args...)
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -82,13 +79,15 @@ func TestAnInterruptedDemoLeavesNothingBehind(t *testing.T) {
 	t.Setenv("VAULT_BIN", harness.Binary(t))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	cmd, out, tmp := command(ctx, t, program(t), "-real")
+	cmd, out, tmp := command(ctx, t, "-real")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	harness.Eventually(t, time.Minute, 100*time.Millisecond, func() error {
-		_, err := os.Stat(filepath.Join(onlyEntry(tmp), "log"))
-		return err
+		if logs, _ := filepath.Glob(filepath.Join(tmp, "*", "log")); len(logs) == 0 {
+			return errors.New("the demo's server has no log yet")
+		}
+		return nil
 	})
 	if err := cmd.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
@@ -100,14 +99,6 @@ func TestAnInterruptedDemoLeavesNothingBehind(t *testing.T) {
 	noneLeft(t, tmp)
 }
 
-func onlyEntry(dir string) string {
-	entries, err := os.ReadDir(dir)
-	if err != nil || len(entries) != 1 {
-		return dir
-	}
-	return filepath.Join(dir, entries[0].Name())
-}
-
 // noneLeft checks that the demo removed its folder, and that no process has
 // it in its arguments any more.
 func noneLeft(t *testing.T, tmp string) {
@@ -115,10 +106,7 @@ func noneLeft(t *testing.T, tmp string) {
 	if entries, err := os.ReadDir(tmp); err != nil || len(entries) > 0 {
 		t.Errorf("left in %s: %v, %v", tmp, entries, err)
 	}
-	processes, err := filepath.Glob("/proc/[0-9]*/cmdline")
-	if err != nil {
-		t.Fatal(err)
-	}
+	processes, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is well formed
 	for _, p := range processes {
 		if line, err := os.ReadFile(p); err == nil && strings.Contains(string(line), tmp) {
 			t.Errorf("still running: %s", strings.ReplaceAll(string(line), "\x00", " "))

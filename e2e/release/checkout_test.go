@@ -39,9 +39,14 @@ func dist(t *testing.T, checkout, version string, env ...string) string {
 // the tools that are cached for the checkout that is tested.
 func bash(t *testing.T, dir string, env []string, script string, args ...string) string {
 	t.Helper()
-	out, err := command(t, dir, env, script, args...).CombinedOutput()
+	return succeed(t, command(t, dir, env, script, args...))
+}
+
+func succeed(t *testing.T, cmd *exec.Cmd) string {
+	t.Helper()
+	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%v\n%s\n%s", err, strings.TrimSpace(script), out)
+		t.Fatalf("%v\n%s\n%s", err, cmd, out)
 	}
 	return string(out)
 }
@@ -73,5 +78,13 @@ func TestAShallowCloneCanTestDowngrades(t *testing.T) {
 	}
 	if out := bash(t, clone, nil, `git remote add origin "$1"; make released 2>&1; `+has, harness.Checkout(t)); out != "" {
 		t.Errorf("with an origin, make says %q", out)
+	}
+}
+
+// must fails the test on an error.
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

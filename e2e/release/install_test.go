@@ -23,9 +23,7 @@ func checkInstall(t *testing.T, checkout string) {
 	if !found {
 		t.Fatalf("make install does not say how to register the plugin:\n%s", out)
 	}
-	if err := os.Symlink(harness.Binary(t), filepath.Join(tools, "vault")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Symlink(harness.Binary(t), filepath.Join(tools, "vault")))
 	bash(t, checkout, append(srv.Command(srv.RootToken).Env, "PATH="+tools+":"+os.Getenv("PATH")), register)
 	srv.EnableEngine(t, "apikeys", harness.PluginName, version)
 	if got := srv.MustCLI(t, srv.RootToken, "read", "-field=version", "apikeys/info"); strings.TrimSpace(got) != version {

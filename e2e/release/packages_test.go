@@ -17,7 +17,7 @@ func checkPackages(t *testing.T, release, later string) {
 	m := newMachine(t)
 	check := func(what, script, want string) {
 		t.Helper()
-		if got := strings.TrimSpace(m.run(t, script)); got != want {
+		if got := strings.TrimSpace(succeed(t, m.command(t, script))); got != want {
 			t.Errorf("%s: got %q, want %q", what, got, want)
 		}
 	}
@@ -36,10 +36,10 @@ func checkPackages(t *testing.T, release, later string) {
 		for name in role-id secret-id; do echo example | install -m 0640 -g apikeys /dev/stdin /etc/apikeys/$name; done
 		runuser -u apikeys -- apikeys gateway -config=/etc/apikeys/gateway.hcl -validate`, "Success! The configuration is valid.")
 
-	m.run(t, `
+	succeed(t, m.command(t, `
 		sed -i 's#https://vault.example.com:8200#https://vault.internal.example:8200#' /etc/apikeys/gateway.hcl
 		chmod 0755 /etc/apikeys
-		systemctl --quiet enable apikeys-gateway.service`)
+		systemctl --quiet enable apikeys-gateway.service`))
 	m.install(t, later)
 	check("the version after the upgrade", "apikeys version | cut -d ' ' -f 2", upgrade)
 	check("our configuration after the upgrade", "grep -c vault.internal.example /etc/apikeys/gateway.hcl", "1")
@@ -48,10 +48,10 @@ func checkPackages(t *testing.T, release, later string) {
 	check("the plugin that Vault still runs", plugins+version+" -version | cut -d ' ' -f 1", version)
 	check("the plugin for the upgrade", plugins+upgrade+" -version | cut -d ' ' -f 1", upgrade)
 
-	m.run(t, "dpkg --remove apikeys vault-plugin-secrets-apikeys-0.2.0")
+	succeed(t, m.command(t, "dpkg --remove apikeys vault-plugin-secrets-apikeys-0.2.0"))
 	check("what is left of the removed", `ls -d /usr/bin/apikeys /usr/lib/systemd/system/apikeys* /etc/systemd/system/*/apikeys* `+plugins+`* 2>/dev/null || true`, plugins+upgrade)
 	check("what is kept", "ls /etc/apikeys", "gateway.hcl\ngateway.hcl.dpkg-dist\nrole-id\nsecret-id")
-	m.run(t, "dpkg --purge apikeys")
+	succeed(t, m.command(t, "dpkg --purge apikeys"))
 	check("what is kept for good", "ls /etc/apikeys", "role-id\nsecret-id")
 }
 
@@ -77,18 +77,12 @@ func newMachine(t *testing.T) machine {
 		echo ready
 		read -r _ || true`, "bash", dir)
 	stdin, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var problems strings.Builder
 	cmd.Stderr = &problems
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = stdin.Close()
 		_ = cmd.Wait()
@@ -100,16 +94,7 @@ func newMachine(t *testing.T) machine {
 	return machine{pid: strconv.Itoa(cmd.Process.Pid), root: dir + "/root"}
 }
 
-// run runs a script there, as root, which has to succeed.
-func (m machine) run(t *testing.T, script string) string {
-	t.Helper()
-	out, err := m.command(t, script).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s\n%s", err, strings.TrimSpace(script), out)
-	}
-	return string(out)
-}
-
+// command returns a script that runs there, as root.
 func (m machine) command(t *testing.T, script string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "nsenter", "--target", m.pid, "--mount", "chroot", m.root, "bash", "-euo", "pipefail", "-c", script)
@@ -123,14 +108,10 @@ func (m machine) install(t *testing.T, release string) {
 	t.Helper()
 	pack := exec.CommandContext(t.Context(), "bash", "-c", "cd \"$1\" && tar --create -- *.deb", "bash", release)
 	files, err := pack.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	cmd := m.command(t, `
 		rm -rf /packages && mkdir /packages && tar --extract --directory=/packages
 		dpkg --force-unsafe-io --force-confdef --install /packages/*.deb </dev/null`)
 	cmd.Stdin = strings.NewReader(string(files))
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	succeed(t, cmd)
 }

@@ -100,9 +100,7 @@ func checkCommand(t *testing.T, release, name, bin string) {
 		}
 		Components []struct{ Name, Version string }
 	}
-	if err := json.Unmarshal([]byte(harness.ReadFile(t, release, base+".cdx.json")), &bom); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal([]byte(harness.ReadFile(t, release, base+".cdx.json")), &bom))
 	if bom.Metadata.Component.Version != version {
 		t.Errorf("the SBOM is for %+v", bom.Metadata.Component)
 	}

@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
 )
@@ -120,23 +120,13 @@ func (l *load) each(times int, do func(i int)) time.Duration {
 // parallel calls do that many times, over all connections. The first error ends the test.
 func (l *load) parallel(times int, do func(i int) error) {
 	l.t.Helper()
-	var next atomic.Int64
-	var failed atomic.Bool
-	var workers sync.WaitGroup
-	for range connections {
-		workers.Go(func() {
-			for i := int(next.Add(1)) - 1; i < times && !failed.Load(); i = int(next.Add(1)) - 1 {
-				if err := do(i); err != nil {
-					l.t.Error(err)
-					failed.Store(true)
-					return
-				}
-			}
-		})
+	workers, failed := errgroup.WithContext(l.t.Context())
+	workers.SetLimit(connections)
+	for i := 0; i < times && failed.Err() == nil; i++ {
+		workers.Go(func() error { return do(i) })
 	}
-	workers.Wait()
-	if failed.Load() {
-		l.t.FailNow()
+	if err := workers.Wait(); err != nil {
+		l.t.Fatal(err)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -226,13 +225,9 @@ func startPostgres(t *testing.T, users int) (addr string, err error) {
 	if out, err := as("initdb", "-D", data, "-A", "trust", "-U", "vault", "--no-sync").CombinedOutput(); err != nil {
 		return "", fmt.Errorf("initdb: %w: %s", err, out)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	port := l.Addr().(*net.TCPAddr).Port //nolint:errcheck // a TCP listener has a TCP address
-	_ = l.Close()
-	server := as("postgres", "-D", data, "-p", strconv.Itoa(port), "-k", dir, "-c", "listen_addresses=127.0.0.1")
+	addr = harness.FreeAddr(t)
+	_, port, _ := strings.Cut(addr, ":")
+	server := as("postgres", "-D", data, "-p", port, "-k", dir, "-c", "listen_addresses=127.0.0.1")
 	if err := server.Start(); err != nil {
 		return "", err
 	}
@@ -245,7 +240,7 @@ func startPostgres(t *testing.T, users int) (addr string, err error) {
 		fmt.Fprintf(&sql, "CREATE USER \"pg%d\";\n", i)
 	}
 	harness.Eventually(t, time.Minute, 200*time.Millisecond, func() error {
-		psql := as("psql", "-h", "127.0.0.1", "-p", strconv.Itoa(port), "-U", "vault", "-d", "postgres", "-q", "-v", "ON_ERROR_STOP=1")
+		psql := as("psql", "-h", "127.0.0.1", "-p", port, "-U", "vault", "-d", "postgres", "-q", "-v", "ON_ERROR_STOP=1")
 		psql.Stdin = strings.NewReader("BEGIN;\n" + sql.String() + "COMMIT;\n")
 		out, err := psql.CombinedOutput()
 		if err != nil {
@@ -253,7 +248,7 @@ func startPostgres(t *testing.T, users int) (addr string, err error) {
 		}
 		return nil
 	})
-	return fmt.Sprintf("127.0.0.1:%d", port), nil
+	return addr, nil
 }
 
 // postgresBin returns the folder of PostgreSQL's programs, which Debian does not have

@@ -16,36 +16,20 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
 )
 
-// largest returns SCALE_KEYS, or a number of keys that takes little time.
-func largest(t *testing.T) int {
-	t.Helper()
-	return harness.EnvNumber(t, "SCALE_KEYS", 1_000, 3_000)
-}
-
 // isTrial reports whether the measurement itself is tested, as `make test-all` does:
 // its numbers are not compared, so it repeats less and waits for shorter schedules.
 func isTrial() bool { return os.Getenv("SCALE_KEYS") == "" }
-
-// mostForPeers returns up to how many keys other engines are measured: SCALE_PEERS, or any number.
-func mostForPeers(t *testing.T) int {
-	t.Helper()
-	return harness.EnvNumber(t, "SCALE_PEERS", 0, math.MaxInt)
-}
 
 func TestScale(t *testing.T) {
 	harness.Binary(t)
 	r := &Report{}
 	if path := os.Getenv("SCALE_COUNTS"); path != "" {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := json.Unmarshal(text, &r.Counts); err != nil {
+		if err := json.Unmarshal([]byte(harness.ReadFile(t, path)), &r.Counts); err != nil {
 			t.Fatalf("%s: %v", path, err)
 		}
 	}
-	most := largest(t)
-	write := func() { // after each, because all of them take hours
+	most := harness.EnvNumber(t, "SCALE_KEYS", 1_000, 3_000) // by default as many as take little time
+	write := func() {                                        // after each, because all of them take hours
 		if dir := os.Getenv("SCALE_REPORT"); dir != "" {
 			if err := r.write(dir); err != nil {
 				t.Errorf("write the report: %v", err)
@@ -142,7 +126,7 @@ func measure(t *testing.T, r *Report, n int) (finish func()) {
 		l.must(http.MethodGet, fmt.Sprintf("apikeys/keys?list=true&limit=100&after=client-%07d", n/2), nil)
 	}).Linear = true // storage has no pages
 
-	if n <= mostForPeers(t) {
+	if n <= harness.EnvNumber(t, "SCALE_PEERS", 0, math.MaxInt) {
 		// A failure of the other engines does not end the measurement.
 		if !t.Run(fmt.Sprintf("peers at %d", n), func(t *testing.T) { peers(t, r, newLoad(t, srv), srv, n) }) {
 			r.Missing = append(r.Missing, fmt.Sprintf("some of the other engines at %s keys: they failed", number(n)))

@@ -20,7 +20,7 @@ func (l *load) sweep() int {
 // due measures one sweep in each of so many minutes. Each time n keys are due at once.
 func (m *meter) due(n, minutes int) {
 	m.t.Helper()
-	m.dueKeys("each-minute", eachMinute, n)
+	m.dueKeys("each-minute", n)
 	m.sweepDue(opDue, "each-minute", n, minutes, func() {
 		time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute + 50*time.Millisecond)))
 	})
@@ -33,17 +33,15 @@ func (m *meter) due(n, minutes int) {
 // rotated at once.
 func (m *meter) becomeDue(n int) time.Time {
 	m.t.Helper()
-	m.dueKeys("at-once", eachMinute, n)
+	m.dueKeys("at-once", n)
 	const aMinute = 5_000
 	return time.Now().Add(time.Duration(n/aMinute+2) * time.Minute)
 }
 
-const eachMinute = "* * * * *"
-
-// dueKeys imports keys of a role of their own, which rotate by its schedule.
-func (m *meter) dueKeys(role, schedule string, n int) {
+// dueKeys imports keys of a role of their own, which rotate each minute.
+func (m *meter) dueKeys(role string, n int) {
 	m.t.Helper()
-	m.must(http.MethodPost, "apikeys/roles/"+role, fields{"rotation_schedule": schedule, "overlap_period": "0", "max_accepted_versions": 2})
+	m.must(http.MethodPost, "apikeys/roles/"+role, fields{"rotation_schedule": "* * * * *", "overlap_period": "0", "max_accepted_versions": 2})
 	m.importKeys(role, role, n)
 }
 

@@ -127,14 +127,20 @@ func (p *process) settled(c *clock.Manual) bool {
 	return p.KnownSuperseded()
 }
 
+// goesOn fails the test with a message if the process is superseded once it has settled.
+func (p *process) goesOn(c *clock.Manual, otherwise string) {
+	p.t.Helper()
+	if p.settled(c) {
+		p.t.Error(otherwise)
+	}
+}
+
 func TestTheLaterProcessIsInCharge(t *testing.T) {
 	t.Parallel()
 	n, c := &names{}, clock.NewManual(time.Time{})
 	a := start(t, n, c, "a")
 	n.has(t, "0000000001-a")
-	if a.settled(c) {
-		t.Error("a process alone is superseded")
-	}
+	a.goesOn(c, "a process alone is superseded")
 	b := start(t, n, c, "B") // its name comes before the other one in order
 	n.has(t, "0000000001-a", "0000000002-B")
 	c.Advance(Every)
@@ -200,9 +206,7 @@ func TestOfTwoThatStartedAtOnceOneStays(t *testing.T) {
 		n.beforeFirstWrite = func() { late = start(t, n, c, "b") }
 		p := start(t, n, c, boot)
 		n.has(t, slices.Sorted(slices.Values([]string{"0000000001-b", "0000000001-" + boot}))...)
-		if p.settled(c) {
-			t.Error("a process stands down for one that may have ended")
-		}
+		p.goesOn(c, "a process stands down for one that may have ended")
 		if !late.settled(c) || p.settled(c) {
 			t.Error("both go on, or none")
 		}
@@ -217,9 +221,7 @@ func TestWhatIsGoneIsWrittenAgain(t *testing.T) {
 	start(t, n, c, "before")
 	a := start(t, n, c, "a")
 	n.set(func() { n.all = []string{"0000000001-before"} }) // a snapshot of the storage was restored
-	if a.settled(c) {
-		t.Error("a process stands down because its entry is gone")
-	}
+	a.goesOn(c, "a process stands down because its entry is gone")
 	n.has(t, "0000000001-before", "0000000002-a")
 	a.Tidy(t.Context())
 	n.has(t, "0000000002-a")
@@ -234,20 +236,14 @@ func TestAStorageThatFailsChangesNothing(t *testing.T) {
 		t.Errorf("over: %v after %d writes that failed", a.KnownSuperseded(), n.puts)
 	}
 	n.set(func() { n.noWrite = nil })
-	if a.settled(c) {
-		t.Error("superseded by nobody")
-	}
+	a.goesOn(c, "superseded by nobody")
 	n.has(t, "0000000001-a")
 	n.set(func() { n.panics = true })
-	if a.settled(c) {
-		t.Error("a panic of storage ends the process")
-	}
+	a.goesOn(c, "a panic of storage ends the process")
 	n.set(func() { n.panics, n.noList = false, errStorage })
 	start(t, &names{}, c, "elsewhere")
 	n.set(func() { n.all = append(n.all, "0000000002-b") })
-	if a.settled(c) {
-		t.Error("a failing storage ends the process")
-	}
+	a.goesOn(c, "a failing storage ends the process")
 	n.set(func() { n.noList = nil })
 	if !a.settled(c) {
 		t.Error("not superseded when storage answers again")
@@ -320,9 +316,7 @@ func TestAProcessThatStopsWritesNothing(t *testing.T) {
 	a := start(t, n, c, "a")
 	n.set(func() { n.noWrite = nil })
 	a.Close()
-	if a.settled(c) {
-		t.Error("superseded by nobody")
-	}
+	a.goesOn(c, "superseded by nobody")
 	n.has(t)
 }
 

@@ -34,10 +34,25 @@ func uses(name string, oldRecent, oldTotal uint64, oldLast time.Duration, newRec
 	return s
 }
 
+// ended returns a rollover that has ended at a time.
+func ended(when time.Duration, sources ...Source) Rollover {
+	r := rollover(sources...)
+	r.Ended = at(when)
+	return r
+}
+
+// refused returns a source whose old version was refused n times, and last for its end at stale.
+func refused(s Source, n uint64, stale time.Time) Source {
+	s.Old.Refused, s.Old.LastStale = n, stale
+	return s
+}
+
 func TestStatus(t *testing.T) {
 	t.Parallel()
 	const hour = time.Hour
 	moved := uses("eu", 0, 10, -hour, 10, 10, 12*hour)
+	late := refused(uses("us", 0, 500, 23*hour, 1, 1, 25*hour), 0, at(24*hour))
+	late.New.FirstUsed = at(25 * hour)
 	for name, tc := range map[string]struct {
 		r        Rollover
 		now      time.Duration
@@ -57,63 +72,30 @@ func TestStatus(t *testing.T) {
 			r: rollover(moved, uses("us", 1, 500, 21*hour, 0, 0, 0)), now: 21 * hour, want: AtRisk, laggards: []string{"us"}, moved: 10. / 11,
 		},
 		"the retired version was refused": {
-			r: func() Rollover {
-				r := rollover(moved, uses("us", 0, 500, 23*hour, 0, 0, 0))
-				r.Ended = at(24 * hour)
-				r.Sources[1].Old.Refused, r.Sources[1].Old.LastStale = 5, at(24*hour+time.Minute)
-				return r
-			}(), now: 25 * hour, want: Failed, laggards: []string{"us"}, moved: 1,
+			r:   ended(24*hour, moved, refused(uses("us", 0, 500, 23*hour, 0, 0, 0), 5, at(24*hour+time.Minute))),
+			now: 25 * hour, want: Failed, laggards: []string{"us"}, moved: 1,
 		},
 		"it was refused, and has moved since": {
-			r: func() Rollover {
-				r := rollover(uses("us", 0, 500, 23*hour, 1, 1, 25*hour))
-				r.Ended, r.Sources[0].Old.LastStale, r.Sources[0].New.FirstUsed = at(24*hour), at(24*hour), at(25*hour)
-				return r
-			}(), now: 25 * hour, want: OnTrack, moved: 1,
+			r: ended(24*hour, late), now: 25 * hour, want: OnTrack, moved: 1,
 		},
 		"a source has not come since the end": {
-			r: func() Rollover {
-				r := rollover(moved, uses("us", 0, 500, 2*hour, 0, 0, 0))
-				r.Ended = at(24 * hour)
-				return r
-			}(), now: 25 * hour, want: AtRisk, laggards: []string{"us"}, moved: 1,
+			r: ended(24*hour, moved, uses("us", 0, 500, 2*hour, 0, 0, 0)), now: 25 * hour, want: AtRisk, laggards: []string{"us"}, moved: 1,
 		},
 		"it was refused before it was retired, for another reason": {
-			r: func() Rollover {
-				r := rollover(moved)
-				r.Ended = at(24 * hour)
-				r.Sources[0].Old.Refused = 3
-				return r
-			}(), now: 25 * hour, want: OnTrack, moved: 1,
+			r: ended(24*hour, refused(moved, 3, time.Time{})), now: 25 * hour, want: OnTrack, moved: 1,
 		},
 		"it was refused for another reason, and never accepted": {
-			r: func() Rollover {
-				r := rollover(Source{Name: "eu", Old: Use{Refused: 3}})
-				r.Ended = at(24 * hour)
-				return r
-			}(), now: 25 * hour, want: OnTrack,
+			r: ended(24*hour, Source{Name: "eu", Old: Use{Refused: 3}}), now: 25 * hour, want: OnTrack,
 		},
 		"it was refused after an earlier end, from which it was brought back": {
-			r: func() Rollover {
-				r := rollover(moved)
-				r.Ended = at(24 * hour)
-				r.Sources[0].Old.Refused, r.Sources[0].Old.LastStale = 3, at(hour)
-				return r
-			}(), now: 25 * hour, want: OnTrack, moved: 1,
+			r: ended(24*hour, refused(moved, 3, at(hour))), now: 25 * hour, want: OnTrack, moved: 1,
 		},
 		"the new version was never used": {
-			r: func() Rollover {
-				r := rollover(uses("eu", 5, 500, 24*hour, 0, 0, 0))
-				r.Ended = at(24 * hour)
-				return r
-			}(), now: 24 * hour, want: Failed, laggards: []string{"eu"},
+			r: ended(24*hour, uses("eu", 5, 500, 24*hour, 0, 0, 0)), now: 24 * hour, want: Failed, laggards: []string{"eu"},
 		},
 		"it ended drained, though the last half hour had mostly old uses": {
-			r: func() Rollover {
-				r := rollover(uses("eu", 100, 500, 23*hour, 1, 1, 23*hour+time.Minute))
-				r.Ended = at(23*hour + 10*time.Minute)
-				return r
-			}(), now: 23*hour + 11*time.Minute, want: OnTrack, moved: 1. / 101,
+			r:   ended(23*hour+10*time.Minute, uses("eu", 100, 500, 23*hour, 1, 1, 23*hour+time.Minute)),
+			now: 23*hour + 11*time.Minute, want: OnTrack, moved: 1. / 101,
 		},
 		"a pending version": {
 			r: Rollover{From: 1, To: 2, Sources: []Source{{Name: "eu", Old: Use{Total: 5, Recently: 5, LastUsed: promoted}}}}, now: 0, want: OnTrack, laggards: []string{"eu"},

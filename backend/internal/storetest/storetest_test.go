@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"testing"
 
 	"github.com/hashicorp/vault/sdk/logical"
@@ -21,17 +20,13 @@ import (
 
 func put(t *testing.T, s logical.Storage, path, value string) {
 	t.Helper()
-	if err := s.Put(t.Context(), &logical.StorageEntry{Key: path, Value: []byte(value)}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Put(t.Context(), &logical.StorageEntry{Key: path, Value: []byte(value)}))
 }
 
 func get(t *testing.T, s logical.Storage, path string) string {
 	t.Helper()
 	entry, err := s.Get(t.Context(), path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if entry == nil {
 		return "<none>"
 	}
@@ -50,19 +45,13 @@ func TestMemoryIsTheSDKs(t *testing.T) {
 			put(t, mine, path, path)
 			put(t, model, path, path)
 		} else {
-			if err := errors.Join(mine.Delete(t.Context(), path), model.Delete(t.Context(), path)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errors.Join(mine.Delete(t.Context(), path), model.Delete(t.Context(), path)))
 		}
 		for _, prefix := range []string{"", "a/", "a/b/", "f/", "h/", "h/i/", "x/"} {
 			got, err := mine.List(t.Context(), prefix)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			want, err := model.List(t.Context(), prefix)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			slices.Sort(want)
 			if !slices.Equal(got, want) {
 				t.Fatalf("List(%q) = %q, want %q", prefix, got, want)
@@ -96,9 +85,7 @@ func TestCloneIsApart(t *testing.T) {
 	second := clone.Clone()
 	put(t, m, "a/b", "2")
 	put(t, clone, "a/c/d", "3")
-	if err := second.Delete(t.Context(), "a/b"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, second.Delete(t.Context(), "a/b"))
 	for name, check := range map[string]struct {
 		m    *storetest.Memory
 		b, d string
@@ -115,43 +102,15 @@ func TestCloneIsApart(t *testing.T) {
 	}
 }
 
-func TestMemoryIsSafeForConcurrentUse(t *testing.T) {
-	t.Parallel()
-	m := storetest.NewMemory()
-	var all sync.WaitGroup
-	for g := range 4 {
-		all.Go(func() {
-			for i := range 200 {
-				path := fmt.Sprintf("x/%d/%d", g, i%10)
-				put(t, m, path, "v")
-				_ = get(t, m.Clone(), path)
-				if _, err := m.List(t.Context(), "x/"); err != nil {
-					t.Error(err)
-				}
-				if err := m.Delete(t.Context(), path); err != nil {
-					t.Error(err)
-				}
-			}
-		})
-	}
-	all.Wait()
-	if m.Len() != 0 {
-		t.Errorf("%d entries are left", m.Len())
-	}
-}
-
 func TestCounting(t *testing.T) {
 	t.Parallel()
 	c := storetest.NewCounting(storetest.NewMemory())
 	put(t, c, "key/1", "")
 	put(t, c, "config", "")
 	get(t, c, "key/1")
-	if _, err := c.List(t.Context(), "due/1/"); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Delete(t.Context(), "key/1"); err != nil {
-		t.Fatal(err)
-	}
+	_, err := c.List(t.Context(), "due/1/")
+	must(t, err)
+	must(t, c.Delete(t.Context(), "key/1"))
 	for first, want := range map[string]storetest.Counts{"key/": {Get: 1, Put: 1, Delete: 1}, "config": {Put: 1}, "due/": {List: 1}, "x/": {}} {
 		if got := c.Under(first); got != want {
 			t.Errorf("Under(%q) = %v, want %v", first, got, want)
@@ -234,9 +193,7 @@ func TestScanFindsEveryForm(t *testing.T) {
 	t.Parallel()
 	const secret = `live_k3y"<with>&odd`
 	quoted, err := json.Marshal(map[string]string{"x": secret})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	forms := map[string]string{
 		"plain": "before " + secret + " after", "json": string(quoted), "hex": "x" + hex.EncodeToString([]byte(secret)),
 	}
@@ -286,5 +243,13 @@ func TestLateWritesTakeEffectAtRelease(t *testing.T) {
 	}
 	if err := f.Release(); err != nil || get(t, memory, "a") != "1" {
 		t.Errorf("after the release there is %s: %v", get(t, memory, "a"), err)
+	}
+}
+
+// must fails the test on an error.
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

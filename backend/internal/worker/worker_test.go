@@ -77,38 +77,26 @@ func TestWakesDuringARunBecomeOneMoreRun(t *testing.T) {
 	w.Stop(clock.System().After)
 }
 
-func TestAnErrorPausesTheWorkerUntilTheNextWake(t *testing.T) {
+func TestAFailurePausesTheWorkerUntilTheNextWake(t *testing.T) {
 	t.Parallel()
-	logger, log := workerLog()
-	runs := make(chan struct{})
-	w := started(logger, func(context.Context) error {
-		runs <- struct{}{}
-		return errors.New("storage is gone")
-	})
-	for range 3 {
-		w.Wake()
-		<-runs
+	logOf := func(fail func() error) string {
+		logger, log := workerLog()
+		runs := make(chan struct{})
+		w := started(logger, func(context.Context) error {
+			runs <- struct{}{}
+			return fail()
+		})
+		for range 3 {
+			w.Wake()
+			<-runs
+		}
+		w.Stop(clock.System().After)
+		return log.String()
 	}
-	w.Stop(clock.System().After)
-	if got := strings.Count(log.String(), "storage is gone"); got < 2 {
-		t.Errorf("the log tells of %d errors: %s", got, log)
+	if text := logOf(func() error { return errors.New("storage is gone") }); strings.Count(text, "storage is gone") < 2 {
+		t.Errorf("the log tells of too few errors: %s", text)
 	}
-}
-
-func TestAPanicDoesNotEndTheWorker(t *testing.T) {
-	t.Parallel()
-	logger, log := workerLog()
-	runs := make(chan struct{})
-	w := started(logger, func(context.Context) error {
-		runs <- struct{}{}
-		panic("s3cr3tMARKER")
-	})
-	for range 3 {
-		w.Wake()
-		<-runs
-	}
-	w.Stop(clock.System().After)
-	if text := log.String(); strings.Contains(text, "s3cr3tMARKER") || !strings.Contains(text, "worker_test.go") {
+	if text := logOf(func() error { panic("s3cr3tMARKER") }); strings.Contains(text, "s3cr3tMARKER") || !strings.Contains(text, "worker_test.go") {
 		t.Errorf("the log must tell the place of a panic, and not its value: %s", text)
 	}
 }

@@ -11,34 +11,31 @@ import (
 func TestEvents(t *testing.T) {
 	t.Parallel()
 	created, retired := Told{"version.created", at(1)}, Told{"version.retired", at(2)}
+	againAs := func(body string) func(*Events) {
+		return func(e *Events) {
+			e.Take("id", 1, created, []byte(`{"type":"version.created","data":{"version":1}}`), at(3))
+			e.Take("id", 1, created, []byte(body), at(4))
+		}
+	}
 	for name, test := range map[string]struct {
 		takes   func(e *Events)
 		history []Told
 		finds   []Kind
 	}{
-		"all":   {func(e *Events) { e.take(1, created); e.take(2, retired) }, []Told{created, retired}, nil},
-		"again": {func(e *Events) { e.take(1, created); e.take(1, created); e.take(2, retired) }, []Told{created, retired}, nil},
-		"none":  {func(*Events) {}, []Told{created}, []Kind{LostEvent}},
-		"last":  {func(e *Events) { e.take(1, created) }, []Told{created, retired}, []Kind{LostEvent}},
-		"hole":  {func(e *Events) { e.take(1, created); e.take(3, retired) }, []Told{created, created, retired}, []Kind{WrongEvent, LostEvent}},
-		"later": {func(e *Events) { e.take(5001, created); e.take(9002, retired) }, []Told{created, retired}, nil},
-		"back":  {func(e *Events) { e.take(9001, created); e.take(5002, retired) }, []Told{created, retired}, []Kind{WrongEvent}},
-		"order": {func(e *Events) { e.take(2, retired); e.take(1, created) }, []Told{created, retired}, []Kind{WrongEvent, WrongEvent, LostEvent}},
-		"other": {func(e *Events) { e.take(1, retired) }, []Told{created}, []Kind{LostEvent}},
-		"time":  {func(e *Events) { e.take(1, Told{"version.created", at(1.5)}) }, []Told{created}, []Kind{LostEvent}},
-		"extra": {func(e *Events) { e.take(1, created); e.take(2, retired) }, []Told{created}, []Kind{WrongEvent}},
-		"told otherwise": {func(e *Events) {
-			e.Take("id", 1, created, []byte(`{"type":"version.created","data":{"version":1}}`), at(3))
-			e.Take("id", 1, created, []byte(`{"type":"version.created","data":{"version":2}}`), at(4))
-		}, []Told{created}, []Kind{WrongEvent}},
-		"told as another": {func(e *Events) {
-			e.Take("id", 1, created, []byte(`{"type":"version.created","data":{"version":1}}`), at(3))
-			e.Take("id", 1, created, []byte(`{"type":"version.retired","data":{"version":1}}`), at(4))
-		}, []Told{created}, []Kind{WrongEvent}},
-		"the key has changed": {func(e *Events) {
-			e.Take("id", 1, created, []byte(`{"type":"version.created","data":{"version":1}}`), at(3))
-			e.Take("id", 1, created, []byte(`{"type":"version.created","data":{"version":1,"accepted_until":"soon"}}`), at(4))
-		}, []Told{created}, nil},
+		"all":                 {func(e *Events) { e.take(1, created); e.take(2, retired) }, []Told{created, retired}, nil},
+		"again":               {func(e *Events) { e.take(1, created); e.take(1, created); e.take(2, retired) }, []Told{created, retired}, nil},
+		"none":                {func(*Events) {}, []Told{created}, []Kind{LostEvent}},
+		"last":                {func(e *Events) { e.take(1, created) }, []Told{created, retired}, []Kind{LostEvent}},
+		"hole":                {func(e *Events) { e.take(1, created); e.take(3, retired) }, []Told{created, created, retired}, []Kind{WrongEvent, LostEvent}},
+		"later":               {func(e *Events) { e.take(5001, created); e.take(9002, retired) }, []Told{created, retired}, nil},
+		"back":                {func(e *Events) { e.take(9001, created); e.take(5002, retired) }, []Told{created, retired}, []Kind{WrongEvent}},
+		"order":               {func(e *Events) { e.take(2, retired); e.take(1, created) }, []Told{created, retired}, []Kind{WrongEvent, WrongEvent, LostEvent}},
+		"other":               {func(e *Events) { e.take(1, retired) }, []Told{created}, []Kind{LostEvent}},
+		"time":                {func(e *Events) { e.take(1, Told{"version.created", at(1.5)}) }, []Told{created}, []Kind{LostEvent}},
+		"extra":               {func(e *Events) { e.take(1, created); e.take(2, retired) }, []Told{created}, []Kind{WrongEvent}},
+		"told otherwise":      {againAs(`{"type":"version.created","data":{"version":2}}`), []Told{created}, []Kind{WrongEvent}},
+		"told as another":     {againAs(`{"type":"version.retired","data":{"version":1}}`), []Told{created}, []Kind{WrongEvent}},
+		"the key has changed": {againAs(`{"type":"version.created","data":{"version":1,"accepted_until":"soon"}}`), []Told{created}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

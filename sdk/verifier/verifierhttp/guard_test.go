@@ -136,58 +136,42 @@ func TestGuardAnswersByTheVerdictAlone(t *testing.T) {
 
 func TestGuardTakesOneKeyFromItsPlaces(t *testing.T) {
 	t.Parallel()
+	type options = verifierhttp.Options
+	auth := func(values ...string) http.Header { return http.Header{"Authorization": values} }
+	inCookie := func(r *http.Request) (string, error) {
+		c, err := r.Cookie("key")
+		if err != nil {
+			return "", verifierhttp.ErrNoKey
+		}
+		return c.Value, nil
+	}
 	for name, tc := range map[string]struct {
-		options verifierhttp.Options
-		change  func(r *http.Request)
+		options options
+		header  http.Header
+		query   string
 		passes  bool
 	}{
-		"bearer":         {change: func(r *http.Request) { r.Header.Set("Authorization", "bearer good") }, passes: true},
-		"two spaces":     {change: func(r *http.Request) { r.Header.Set("Authorization", "Bearer  good") }, passes: true},
-		"a tab":          {change: func(r *http.Request) { r.Header.Set("Authorization", "Bearer\tgood") }},
-		"a space behind": {change: func(r *http.Request) { r.Header.Set("Authorization", "Bearer good x") }},
-		"another scheme": {change: func(r *http.Request) { r.Header.Set("Authorization", "Basic good") }},
-		"twice":          {change: func(r *http.Request) { r.Header["Authorization"] = []string{"Bearer good", "Bearer good"} }},
-		"in two places":  {change: func(r *http.Request) { r.Header.Set("Authorization", "Bearer good"); r.Header.Set("X-API-Key", "good") }},
-		"none":           {change: func(*http.Request) {}},
-		"in the URL":     {change: func(r *http.Request) { r.URL.RawQuery = "api_key=good" }},
-		"in the URL, if told": {
-			options: verifierhttp.Options{InsecureKeyInQuery: "api_key"},
-			change:  func(r *http.Request) { r.URL.RawQuery = "api_key=good" }, passes: true,
-		},
-		"another scheme, if told": {
-			options: verifierhttp.Options{Schemes: []string{"Bearer", "Token"}},
-			change:  func(r *http.Request) { r.Header.Set("Authorization", "token good") }, passes: true,
-		},
-		"basic, if told": {
-			options: verifierhttp.Options{Schemes: []string{verifierhttp.SchemeBasic}},
-			change:  func(r *http.Request) { r.SetBasicAuth("good", "") }, passes: true,
-		},
-		"without a scheme, if told": {
-			options: verifierhttp.Options{Schemes: []string{verifierhttp.SchemeNone}},
-			change:  func(r *http.Request) { r.Header.Set("Authorization", "good") }, passes: true,
-		},
-		"without a scheme": {change: func(r *http.Request) { r.Header.Set("Authorization", "good") }},
-		"another field": {
-			options: verifierhttp.Options{Fields: []string{"x-exchange-key"}},
-			change:  func(r *http.Request) { r.Header.Set("X-Exchange-Key", "good") }, passes: true,
-		},
-		"not in a field that is not named": {
-			options: verifierhttp.Options{Fields: []string{"x-exchange-key"}},
-			change:  func(r *http.Request) { r.Header.Set("X-API-Key", "good") },
-		},
-		"a way of one's own": {
-			options: verifierhttp.Options{Key: func(r *http.Request) (string, error) {
-				c, err := r.Cookie("key")
-				if err != nil {
-					return "", verifierhttp.ErrNoKey
-				}
-				return c.Value, nil
-			}},
-			change: func(r *http.Request) { r.Header.Set("Cookie", "key=good") }, passes: true,
-		},
+		"bearer":           {header: auth("bearer good"), passes: true},
+		"two spaces":       {header: auth("Bearer  good"), passes: true},
+		"a tab":            {header: auth("Bearer\tgood")},
+		"a space behind":   {header: auth("Bearer good x")},
+		"another scheme":   {header: auth("Basic good")},
+		"without a scheme": {header: auth("good")},
+		"twice":            {header: auth("Bearer good", "Bearer good")},
+		"in two places":    {header: http.Header{"Authorization": {"Bearer good"}, "X-Api-Key": {"good"}}},
+		"none":             {},
+		"in the URL":       {query: "api_key=good"},
+
+		"in the URL, if told":       {options{InsecureKeyInQuery: "api_key"}, nil, "api_key=good", true},
+		"another scheme, if told":   {options{Schemes: []string{"Bearer", "Token"}}, auth("token good"), "", true},
+		"basic, if told":            {options{Schemes: []string{verifierhttp.SchemeBasic}}, basic("good:"), "", true},
+		"without a scheme, if told": {options{Schemes: []string{verifierhttp.SchemeNone}}, auth("good"), "", true},
+		"another field":             {options{Fields: []string{"x-exchange-key"}}, http.Header{"X-Exchange-Key": {"good"}}, "", true},
+		"a field that is not named": {options{Fields: []string{"x-exchange-key"}}, http.Header{"X-Api-Key": {"good"}}, "", false},
+		"a way of one's own":        {options{Key: inCookie}, http.Header{"Cookie": {"key=good"}}, "", true},
 	} {
 		j := newJudge()
-		resp := ask(guard(t, j, tc.options), tc.change)
+		resp := ask(guard(t, j, tc.options), func(r *http.Request) { r.Header, r.URL.RawQuery = tc.header, tc.query })
 		if passed := resp.StatusCode == http.StatusOK; passed != tc.passes {
 			t.Errorf("%s: %d", name, resp.StatusCode)
 		}
@@ -279,19 +263,17 @@ func TestNewRefusesWhatCannotWork(t *testing.T) {
 	if _, err := verifierhttp.New(nil, verifierhttp.Options{}); err == nil {
 		t.Error("no verifier was accepted")
 	}
-	for _, fields := range [][]string{{}, {"bad name"}, {""}} {
-		if _, err := verifierhttp.New(newJudge(), verifierhttp.Options{Fields: fields}); err == nil || !strings.Contains(err.Error(), "field") {
-			t.Errorf("%q: %v", fields, err)
+	for want, all := range map[string][]verifierhttp.Options{
+		"field":          {{Fields: []string{}}, {Fields: []string{"bad name"}}, {Fields: []string{""}}},
+		"scheme":         {{Schemes: []string{"two words"}}},
+		"realm must be":  {{Realm: `my "api"`}},
+		"source must be": {{Source: "eu west"}},
+	} {
+		for _, o := range all {
+			if _, err := verifierhttp.New(newJudge(), o); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%+v: %v, want %q", o, err, want)
+			}
 		}
-	}
-	if _, err := verifierhttp.New(newJudge(), verifierhttp.Options{Schemes: []string{"two words"}}); err == nil || !strings.Contains(err.Error(), "scheme") {
-		t.Errorf("a scheme of two words: %v", err)
-	}
-	if _, err := verifierhttp.New(newJudge(), verifierhttp.Options{Realm: `my "api"`}); err == nil || !strings.Contains(err.Error(), "realm must be") {
-		t.Errorf("a realm with quotes: %v", err)
-	}
-	if _, err := verifierhttp.New(newJudge(), verifierhttp.Options{Source: "eu west"}); err == nil || !strings.Contains(err.Error(), "source must be") {
-		t.Errorf("a source that use cannot be counted under: %v", err)
 	}
 }
 
