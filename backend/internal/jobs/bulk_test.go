@@ -36,23 +36,6 @@ func (f *fixture) rotation() *Job {
 	return job
 }
 
-func TestAJobHasAnIDOfItsOwn(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t)
-	f.role(nil)
-	if job := f.rotation(); job != nil {
-		t.Errorf("before the first one the job is %+v", job)
-	}
-	first := f.startRotation()
-	if _, err := f.bulk.StartRotation(t.Context(), "r", nil, lifecycle.RotateOverrides{}, keyring.Cause{}); !errors.Is(err, ErrJobRunning) {
-		t.Errorf("a second start says %v", err)
-	}
-	f.run()
-	if second := f.startRotation(); second.ID == first.ID || len(first.ID) != 16 {
-		t.Errorf("the ids are %q and %q", first.ID, second.ID)
-	}
-}
-
 // TestAJobWaitsForTheClock checks that a job changes no keys while the wall clock is not trusted,
 // unless it ends all old versions.
 func TestAJobWaitsForTheClock(t *testing.T) {
@@ -89,7 +72,7 @@ func TestAJobThatWasRestartedGoesOn(t *testing.T) {
 	if half == 0 || half == 50 {
 		t.Fatalf("the crash came after %d of 50 keys", half)
 	}
-	if got := next.rotation(); got.ID != job.ID || got.State != JobRunning || got.NextShard == 0 || got.NextShard == store.Shards {
+	if got := next.rotation(); got.ID != job.ID || len(got.ID) != 16 || got.State != JobRunning || got.NextShard == 0 || got.NextShard == store.Shards {
 		t.Errorf("after the restart the job is %+v", got)
 	}
 	next.run()
@@ -209,12 +192,15 @@ func TestRunsDoNotShareAJob(t *testing.T) {
 	}
 }
 
+// TestADamagedJobDoesNotStopTheOthers also checks that a role can be rotated again if the entry of
+// its last job cannot be read.
 func TestADamagedJobDoesNotStopTheOthers(t *testing.T) {
 	t.Parallel()
 	f := withKeys(t, 5)
-	f.startRotation()
+	f.put("work/rotate-r", "{")
 	f.put("work/reschedule-other", "{")
 	f = f.restart()
+	f.startRotation()
 	if err := f.bulk.Run(t.Context()); err != nil || !strings.Contains(f.log.String(), "reschedule-other") {
 		t.Errorf("the run says %v, and the log %s", err, f.log)
 	}
@@ -278,18 +264,6 @@ func TestAJobOfANewerPlugin(t *testing.T) {
 			t.Errorf("%s is taken for a job", stored)
 		}
 	}
-}
-
-// TestADamagedJobMakesRoom checks that a role can be rotated again if the entry of its last
-// job cannot be read.
-func TestADamagedJobMakesRoom(t *testing.T) {
-	t.Parallel()
-	f := withKeys(t, 5)
-	f.put("work/rotate-r", "{")
-	f = f.restart()
-	f.startRotation()
-	f.run()
-	f.allRotated(5)
 }
 
 // TestAJobThatWasCutOffCountsWhatItDid checks that a job that is interrupted again and

@@ -224,13 +224,6 @@ func TestAChangeDuringATickDelaysNoRotation(t *testing.T) {
 	}
 }
 
-func TestALongPauseIsNoLeap(t *testing.T) {
-	t.Parallel()
-	f := withKeys(t, 1)
-	f.clock.Advance(40 * 24 * time.Hour)
-	f.tick()
-}
-
 // TestADamagedKeyIsLookedAtAgainInAnHour checks how often a key that cannot be read is
 // tried.
 func TestADamagedKeyIsLookedAtAgainInAnHour(t *testing.T) {

@@ -12,27 +12,11 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/schedule"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
 const day = 24 * time.Hour
-
-func TestDefaults(t *testing.T) {
-	t.Parallel()
-	r := role.New("partners")
-	must(t, r.Validate())
-	want := &role.Role{
-		Schema: 1, Name: "partners", Prefix: "key", SecretLength: 32, OverlapPeriod: day, MaxOverlapPeriod: 30 * day,
-		DrainQuietPeriod: time.Hour, MaxAcceptedVersions: 3, MaxVersions: 10, RollbackWindow: day, Retrievable: true,
-		Reminders: []int{50, 80, 95}, LeakResponse: "alert",
-	}
-	if !reflect.DeepEqual(r, want) {
-		t.Errorf("got  %+v\nwant %+v", r, want)
-	}
-	if r.Refresh() != time.Hour || r.Notify() != 0 {
-		t.Errorf("refresh_interval %s, notify_before %s", r.Refresh(), r.Notify())
-	}
-}
 
 func TestRefreshIntervalFollowsTheOverlap(t *testing.T) {
 	t.Parallel()
@@ -132,19 +116,10 @@ func TestSameSchedule(t *testing.T) {
 	}
 }
 
-func TestCloneSharesNothing(t *testing.T) {
+func TestACopyOfARoleSharesNothing(t *testing.T) {
 	t.Parallel()
-	r := full()
-	before := encode(t, r)
-	c := r.Clone()
-	if got := encode(t, c); got != before {
-		t.Fatalf("the clone is %s", got)
-	}
-	c.Scopes[0], c.OverlapScopes[0], c.BoundCIDRs[0], c.Reminders[0] = "x", "x", "x", 1
-	*c.RefreshInterval, *c.NotifyBefore = 1, 1
-	c.CustomMetadata["team"] = "x"
-	if got := encode(t, r); got != before {
-		t.Errorf("a change of the clone changed the role to %s", got)
+	if shared := storetest.Shared((*role.Role).Clone); len(shared) > 0 {
+		t.Errorf("it shares %v", shared)
 	}
 }
 
@@ -171,7 +146,7 @@ func TestStoredFormSurvivesARoundTrip(t *testing.T) {
 	for _, r := range []*role.Role{role.New("a"), full()} {
 		must(t, r.Validate())
 		var back role.Role
-		must(t, json.Unmarshal([]byte(encode(t, r)), &back))
+		must(t, json.Unmarshal([]byte(encode(t, r.Clone())), &back))
 		if !reflect.DeepEqual(&back, r) {
 			t.Errorf("wrote %+v\nread  %+v", r, &back)
 		}

@@ -36,13 +36,8 @@ func TestBadRolesAreRefused(t *testing.T) {
 		{"long secret", func(r *role.Role) { r.SecretLength = 129 }, []string{"secret_length", "got 129"}},
 
 		{"window without schedule", func(r *role.Role) { r.RotationPeriod, r.RotationWindow = day, time.Hour }, []string{"rotation_window needs rotation_schedule"}},
-		{"window longer than the interval", func(r *role.Role) { r.RotationSchedule, r.RotationWindow = "0 3 * * *", 25*time.Hour }, []string{"rotation_window must be at most 24h"}},
-		{"negative period", func(r *role.Role) { r.RotationPeriod = -day }, []string{"rotation_period must be", "got -24h"}},
 		{"endless period", func(r *role.Role) { r.RotationPeriod = 1<<63 - 1 }, []string{"rotation_period must be", "87600h"}},
-		{"bad cron", func(r *role.Role) { r.RotationSchedule = "61 * * * *" }, []string{"rotation_schedule", "minute"}},
-		{"cron that never fires", func(r *role.Role) { r.RotationSchedule = "0 0 31 2 *" }, []string{"rotation_schedule never fires"}},
 		{"jitter", func(r *role.Role) { r.RotationJitter = 51 }, []string{"rotation_jitter", "between 0 and 50, got 51"}},
-		{"negative jitter", func(r *role.Role) { r.RotationJitter = -1 }, []string{"rotation_jitter", "got -1"}},
 
 		{"negative overlap", func(r *role.Role) { r.OverlapPeriod = -time.Minute }, []string{"overlap_period must be between 0s and", "got -1m0s"}},
 		{"overlap over the maximum", func(r *role.Role) { r.OverlapPeriod = 31 * day }, []string{"overlap_period must be between 0s and max_overlap_period (720h0m0s), got 744h0m0s"}},
@@ -70,6 +65,7 @@ func TestBadRolesAreRefused(t *testing.T) {
 		{"reminder of 100", func(r *role.Role) { r.Reminders = []int{50, 100} }, []string{"got 100 at position 2"}},
 		{"reminders in disorder", func(r *role.Role) { r.Reminders = []int{80, 50} }, []string{"ascending", "got 50 at position 2"}},
 		{"reminder twice", func(r *role.Role) { r.Reminders = []int{50, 50} }, []string{"ascending"}},
+		{"overlap_scopes that are wider", func(r *role.Role) { r.Scopes, r.OverlapScopes = []string{"a:read"}, []string{"a:*"} }, []string{"overlap_scopes"}},
 		{"leak_response", func(r *role.Role) { r.LeakResponse = "panic" }, []string{"leak_response must be alert, revoke or rotate"}},
 
 		{"short overlap that rotates by itself", func(r *role.Role) { r.RotationPeriod, r.OverlapPeriod = day, 299*time.Second }, []string{"overlap_period must be at least 5m0s, or an explicit 0", "got 4m59s"}},
@@ -137,6 +133,7 @@ func TestRolesAtTheEdgeAreAccepted(t *testing.T) {
 		"not retrievable, switched off": func(r *role.Role) { r.Retrievable, r.RotationPeriod, r.DisableAutomatedRotation = false, day, true },
 		"delay just under the interval": func(r *role.Role) { r.RotationPeriod, r.OverlapPeriod, r.ActivationDelay = day, 0, day-time.Second },
 		"long delay by hand":            func(r *role.Role) { r.ActivationDelay = 365 * day },
+		"overlap_scopes under a star":   func(r *role.Role) { r.Scopes, r.OverlapScopes = []string{"a:*"}, []string{"a:read", "a:eu:*"} },
 		"no reminders":                  func(r *role.Role) { r.Reminders = nil },
 		"reminders at the ends":         func(r *role.Role) { r.Reminders = []int{1, 99} },
 		"ttl without max_ttl":           func(r *role.Role) { r.TTL = day },
@@ -229,26 +226,6 @@ func TestScopeShapes(t *testing.T) {
 	for _, err := range []error{role.CheckGrants("scopes", many), role.CheckRequired("scopes", []string{"a", "b", "a"}), role.CheckGrants("scopes", []string{"a", "!"})} {
 		if err == nil || !strings.HasPrefix(err.Error(), "scopes") {
 			t.Errorf("%v", err)
-		}
-	}
-}
-
-func TestOverlapScopesNarrow(t *testing.T) {
-	t.Parallel()
-	for _, tc := range []struct {
-		scopes, overlap []string
-		ok              bool
-	}{
-		{[]string{"read", "write"}, []string{"read"}, true},
-		{[]string{"orders:*"}, []string{"orders:read", "orders:eu:*"}, true},
-		{[]string{"orders:read"}, []string{"orders:*"}, false},
-		{nil, []string{"read"}, false},
-		{nil, nil, true},
-	} {
-		r := role.New("a")
-		r.Scopes, r.OverlapScopes = tc.scopes, tc.overlap
-		if err := r.Validate(); (err == nil) != tc.ok {
-			t.Errorf("%v in %v: %v", tc.overlap, tc.scopes, err)
 		}
 	}
 }

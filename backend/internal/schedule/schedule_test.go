@@ -179,6 +179,7 @@ func TestMinInterval(t *testing.T) {
 		"*/7 * * * *":     4 * time.Minute, // 56 to 0
 		"0 * * * *":       time.Hour,
 		"0 3 * * *":       day,
+		"0 0-0 * * *":     day,
 		"0 0,23 * * *":    time.Hour, // across midnight
 		"0 3 * * 1":       7 * day,
 		"0 3 * * mon,thu": 3 * day,
@@ -239,14 +240,18 @@ func TestNext(t *testing.T) {
 		spec       spec
 		last, want string
 	}{
-		"a period after":                {spec{Period: 90 * time.Minute}, "2026-03-01 10:00:00", "2026-03-01 11:30:00"},
-		"the fire after":                {spec{Cron: "0 3 * * *"}, "2026-03-01 02:59:59", "2026-03-01 03:00:00"},
-		"never the fire at last itself": {spec{Cron: "0 3 * * *"}, "2026-03-01 03:00:00", "2026-03-02 03:00:00"},
-		"nor one less than a minute on": {spec{Cron: "0 3 * * *"}, "2026-03-01 03:00:59", "2026-03-02 03:00:00"},
-		"across a year":                 {spec{Cron: "0 0 29 2 *"}, "2026-03-01 00:00:00", "2028-02-29 00:00:00"},
-		"across 2100":                   {spec{Cron: "0 0 29 2 *"}, "2096-02-29 00:00:00", "2104-02-29 00:00:00"},
-		"when Europe's clocks change":   {spec{Cron: "30 2 * * *"}, "2026-03-28 02:30:00", "2026-03-29 02:30:00"},
-		"either day field":              {spec{Cron: "0 0 13 * 5"}, "2026-03-07 00:00:00", "2026-03-13 00:00:00"},
+		"a period after":                 {spec{Period: 90 * time.Minute}, "2026-03-01 10:00:00", "2026-03-01 11:30:00"},
+		"the fire after":                 {spec{Cron: "0 3 * * *"}, "2026-03-01 02:59:59", "2026-03-01 03:00:00"},
+		"never the fire at last itself":  {spec{Cron: "0 3 * * *"}, "2026-03-01 03:00:00", "2026-03-02 03:00:00"},
+		"nor one less than a minute on":  {spec{Cron: "0 3 * * *"}, "2026-03-01 03:00:59", "2026-03-02 03:00:00"},
+		"across a year":                  {spec{Cron: "0 0 29 2 *"}, "2026-03-01 00:00:00", "2028-02-29 00:00:00"},
+		"across 2100":                    {spec{Cron: "0 0 29 2 *"}, "2096-02-29 00:00:00", "2104-02-29 00:00:00"},
+		"when Europe's clocks change":    {spec{Cron: "30 2 * * *"}, "2026-03-28 02:30:00", "2026-03-29 02:30:00"},
+		"a step of weekdays is a choice": {spec{Cron: "* * 2-2 * */2"}, "1970-01-01 00:00:00", "1970-01-01 00:01:00"}, // a Thursday
+		"no room for jitter":             {spec{Cron: "* * * * *", Window: time.Minute, JitterPercent: 7}, "1970-01-01 00:00:00", "1970-01-01 00:01:00"},
+		"a time that clocks skip":        {spec{Cron: "TZ=Europe/Berlin 30 2 * * *"}, "2026-03-28 01:30:00", "2026-03-29 01:00:00"},
+		"a time that clocks repeat":      {spec{Cron: "CRON_TZ=Europe/Berlin 30 2 * * *"}, "2026-10-25 00:30:00", "2026-10-26 01:30:00"},
+		"either day field":               {spec{Cron: "0 0 13 * 5"}, "2026-03-07 00:00:00", "2026-03-13 00:00:00"},
 	} {
 		if got := tc.spec.Next(at(tc.last), "k"); !got.Equal(at(tc.want)) {
 			t.Errorf("%s: %v, want %s", name, got, tc.want)
@@ -414,29 +419,9 @@ func TestShareIsFixedForEver(t *testing.T) {
 	}
 }
 
-// TestWhatThePropertiesHaveFound has cases in which a property test has failed before.
-func TestWhatThePropertiesHaveFound(t *testing.T) {
-	const id = "000000000000"
-	begin := time.Unix(0, 0).UTC()
-	everyMinute := spec{Cron: "* * * * *"}
-	if next := everyMinute.Next(begin, id); !next.Equal(begin.Add(time.Minute)) {
-		t.Errorf("a schedule fires at %v, and next at %v", begin, next)
-	}
-	if due, next := everyMinute.Due(begin, begin, id); due || !next.After(begin) {
-		t.Errorf("right after a rotation: %v, %v", due, next)
-	}
-	// A step in the weekdays is a choice, so either day will do: 1 January 1970 was a Thursday.
-	if next := (spec{Cron: "* * 2-2 * */2"}).Next(begin, ""); !next.Equal(begin.Add(time.Minute)) {
-		t.Errorf("with a day and a step of weekdays: %v", next)
-	}
-	if least := (spec{Cron: "0 0-0 * * *"}).MinInterval(); least != 24*time.Hour {
-		t.Errorf("once a day, given as a range: at least %v", least)
-	}
-	short := spec{Cron: "* * * * *", Window: time.Minute, JitterPercent: 7}
-	if next := short.Next(begin, id); !next.Equal(begin.Add(time.Minute)) {
-		t.Errorf("in a window that has no room for jitter: %v", next)
-	}
-	narrow, last := spec{Cron: "0 * * * *", Window: 302 * time.Second, JitterPercent: 1}, begin.Add(303*time.Second)
+// TestWhatIsNextInANarrowWindowIsDueThen has a case in which a property test has failed before.
+func TestWhatIsNextInANarrowWindowIsDueThen(t *testing.T) {
+	narrow, last := spec{Cron: "0 * * * *", Window: 302 * time.Second, JitterPercent: 1}, at("1970-01-01 00:05:03")
 	if due, since := narrow.Due(last, narrow.Next(last, "000000000010"), "000000000010"); !due {
 		t.Errorf("what is due next is not due then, but at %v", since)
 	}

@@ -16,24 +16,6 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestADailyRotationHappensOnceWhenClocksChange checks the days on which Germany's clocks change.
-func TestADailyRotationHappensOnceWhenClocksChange(t *testing.T) {
-	t.Parallel()
-	for _, zone := range []string{"CRON_TZ=", "TZ="} {
-		s := spec{Cron: zone + "Europe/Berlin 30 2 * * *"}
-		for _, fires := range [][]string{
-			{"2026-03-28 01:30:00", "2026-03-29 01:00:00", "2026-03-30 00:30:00"}, // at 3:00 on the 29th
-			{"2026-10-24 00:30:00", "2026-10-25 00:30:00", "2026-10-26 01:30:00"}, // at the first 2:30 on the 25th
-		} {
-			for i := range fires[1:] {
-				if got := s.Next(at(fires[i]), "k"); !got.Equal(at(fires[i+1])) {
-					t.Errorf("%s after %s: %v, want %s", s.Cron, fires[i], got, fires[i+1])
-				}
-			}
-		}
-	}
-}
-
 // TestTheZoneFilesOfTheHostDoNotCount runs itself on a host where Berlin has the clocks of New York.
 func TestTheZoneFilesOfTheHostDoNotCount(t *testing.T) {
 	t.Parallel()

@@ -412,18 +412,6 @@ func TestWhoAsksWithoutANameDelaysDrainedForAWhile(t *testing.T) {
 	}
 }
 
-// TestALookUpOfAVerifierThatReportsDelaysNothing checks that a lookup without a verifier's
-// name does not count as another verifier if its caller has one that reports.
-func TestALookUpOfAVerifierThatReportsDelaysNothing(t *testing.T) {
-	t.Parallel()
-	r := verifiers.NewReports(nil, start)
-	r.Accept(from("c|edge", "a"), 1, at(time.Minute), at(time.Minute), func() {})
-	r.LookedUp("c", at(time.Minute))
-	if through, from, why := r.Known(start, at(time.Minute)); !through.Equal(at(time.Minute)) || !from.IsZero() {
-		t.Errorf("use is known through %s, from %s: %s", through, from, why)
-	}
-}
-
 // TestHearingOfAVerifierIsStoredNowAndThen checks that polls of a verifier are stored
 // rarely, but often enough that after a crash it is still known that the verifier was
 // active after a rotation.

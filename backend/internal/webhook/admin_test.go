@@ -244,8 +244,9 @@ func TestTheLogKeepsTheLastHundred(t *testing.T) {
 		r.enqueue(event("k1", seq))
 	}
 	r.quiet()
-	log := r.status("ops").Log
-	if len(log) != logSize || timeless(log[0].EventID) != "k1_250" || timeless(log[99].EventID) != "k1_151" {
-		t.Errorf("%d attempts, the newest %s", len(log), log[0].EventID)
+	s := r.status("ops")
+	log := s.Log
+	if s.Delivered != 250 || len(log) != logSize || timeless(log[0].EventID) != "k1_250" || timeless(log[99].EventID) != "k1_151" {
+		t.Errorf("%d delivered, %d attempts, the newest %s", s.Delivered, len(log), log[0].EventID)
 	}
 }

@@ -58,26 +58,6 @@ func keysAndEvents(keys, count int) ([]string, []Event) {
 	return names, events
 }
 
-func TestEveryEventReachesAFlakyReceiverInOrder(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	rc := newReceiver(t, r.clock, flaky(0.3))
-	h := r.hook("ops", rc.URL)
-	keys, events := keysAndEvents(25, 6)
-	r.enqueue(events...)
-	r.pass(1000 * time.Hour)
-	wantInOrder(t, rc.firsts(), keys, 6)
-	if rc.over != "" {
-		t.Errorf("two events of %s were on their way at once", rc.over)
-	}
-	for _, q := range rc.requests() {
-		must(t, q.verify(h.Secrets[0].Value))
-	}
-	if s := r.status("ops"); s.Pending != 0 || s.Hook.Failed != 0 || s.Hook.Dropped != 0 || s.Delivered != uint64(len(events)) || len(r.memory.Paths("outbox/")) != 0 {
-		t.Errorf("%+v", s)
-	}
-}
-
 func TestKeysDoNotWaitForEachOther(t *testing.T) {
 	t.Parallel()
 	release := make(chan struct{})

@@ -202,7 +202,7 @@ func TestGoneDisables(t *testing.T) {
 	r.enqueue(event("k1", 1), event("k1", 2))
 	r.pass(1000 * time.Hour)
 	s := r.status("ops")
-	if s.Hook.Enabled || s.Hook.DisabledReason != goneReason || s.Pending != 2 || len(rc.requests()) != 1 {
+	if s.Hook.Enabled || !strings.Contains(s.Hook.DisabledReason, "410 Gone") || s.Pending != 2 || len(rc.requests()) != 1 {
 		t.Errorf("%+v, %d wait, %d requests", s.Hook, s.Pending, len(rc.requests()))
 	}
 	// The same holds if another process enables it.

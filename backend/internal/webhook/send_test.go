@@ -167,13 +167,13 @@ func TestAnswers(t *testing.T) {
 			}
 		}, "", 200},
 		"1 GB announced":           {raw("HTTP/1.1 200 OK\r\nContent-Length: 1073741824\r\n\r\nx"), "", 200},
-		"a giant header":           {func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X", long(1<<20)) }, FailureHeader, 0},
-		"many headers":             {raw("HTTP/1.1 200 OK\r\n" + strings.Repeat("A: b\r\n", 10000) + "\r\n"), FailureHeader, 0},
-		"many interim answers":     {raw(strings.Repeat("HTTP/1.1 103 Early Hints\r\nA: b\r\n\r\n", 5000) + "HTTP/1.1 200 OK\r\n\r\n"), FailureHeader, 0},
+		"a giant header":           {func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X", long(1<<20)) }, "header_too_large", 0},
+		"many headers":             {raw("HTTP/1.1 200 OK\r\n" + strings.Repeat("A: b\r\n", 10000) + "\r\n"), "header_too_large", 0},
+		"many interim answers":     {raw(strings.Repeat("HTTP/1.1 103 Early Hints\r\nA: b\r\n\r\n", 5000) + "HTTP/1.1 200 OK\r\n\r\n"), "header_too_large", 0},
 		"the end after the header": {raw("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhalf"), "", 200},
-		"the end in the header":    {raw("HTTP/1.1 200 OK\r\nContent-Le"), FailureAnswer, 0},
-		"the end":                  {raw(""), FailureLost, 0},
-		"something else":           {raw("SSH-2.0-OpenSSH_9.2\r\n"), FailureAnswer, 0},
+		"the end in the header":    {raw("HTTP/1.1 200 OK\r\nContent-Le"), "bad_answer", 0},
+		"the end":                  {raw(""), "connection_lost", 0},
+		"something else":           {raw("SSH-2.0-OpenSSH_9.2\r\n"), "bad_answer", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
