@@ -3,11 +3,13 @@
 package e2e
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -129,4 +131,38 @@ func TestAgentFollowsScheduledRotations(t *testing.T) {
 		}
 		c.changesOverTo(last.Version, 30*time.Second)
 	})
+}
+
+// client has a key verified all the time, as an API server would.
+type client struct {
+	t       testing.TB
+	version atomic.Int64 // that was accepted last
+}
+
+// verifyUntilEnd starts a client that sends what key returns, unless that is empty. The test
+// fails if the client is refused even once.
+func (m *mount) verifyUntilEnd(key func() string) *client {
+	c := &client{t: m.t}
+	runUntilEnd(m.t, func(ctx context.Context) error {
+		for ; ctx.Err() == nil; time.Sleep(25 * time.Millisecond) {
+			apiKey := key()
+			if apiKey == "" {
+				continue
+			}
+			v, err := m.tryVerify(apiKey, "source", "eu-1")
+			if err != nil || !v.Valid {
+				m.t.Errorf("a client that behaves was refused: %s of version %d, %v", v.Code, v.Version, err)
+				break
+			}
+			c.version.Store(int64(v.Version))
+		}
+		return ctx.Err()
+	})
+	return c
+}
+
+// changesOverTo waits until the client is accepted with a version.
+func (c *client) changesOverTo(version int, timeout time.Duration) {
+	c.t.Helper()
+	becomes(c.t, timeout, "the version of the client", int64(version), c.version.Load)
 }

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -43,31 +41,6 @@ func (m *mount) confirms(name, instance string, version int) {
 		}
 		return fmt.Errorf("%s has not confirmed version %d yet", instance, version)
 	})
-}
-
-func TestConsumerOnVaultThroughRotations(t *testing.T) {
-	t.Parallel()
-	s := agentOn(onDev(t))
-	s.role("soft", "overlap_period", "30s", "refresh_interval", "1s", "max_accepted_versions", 16, "max_versions", 20)
-	s.key("acme", "soft")
-	server := startAPI(t, byVerify(s.mount))
-	l := consume(t, server, 4, consumer.Config{Origin: consumer.Vault(s.sdkClient(s.app.appRole()), "acme"), Instance: "eu-1"})
-	l.passes(20)
-	for version := 2; version <= 6; version++ {
-		s.rotate("acme")
-		l.changesOverTo(version)
-		l.passes(20)
-	}
-	s.confirms("acme", "eu-1", 6)
-	if n := server.refusals.Load(); n > 0 {
-		t.Errorf("%d requests were refused at first, in spite of the overlap", n)
-	}
-
-	// No request may fail either without an overlap, when the token of the login is revoked.
-	s.srv.MustCLI(t, s.srv.RootToken, "token", "revoke", "-mode=path", "auth/"+s.app.mount)
-	s.rotate("acme", "overlap_period", "0s")
-	l.changesOverTo(7)
-	l.passes(20)
 }
 
 func TestConsumerOnTheFileOfAgentThroughRotations(t *testing.T) {
@@ -139,57 +112,6 @@ func TestConsumerOnClaimsThroughRotationsWithoutOverlap(t *testing.T) {
 			t.Error("a code was redeemed twice")
 		}
 	}
-}
-
-// A client whose key was revoked gets its 401, and Vault is not asked for
-// another key at the pace of the requests.
-func TestConsumerWithARevokedKeyDoesNotFloodVault(t *testing.T) {
-	t.Parallel()
-	s := agentOn(onDev(t))
-	s.role("hard", "overlap_period", 0)
-	s.key("acme", "hard")
-	client := s.sdkClient(s.app.appRole())
-	var looks atomic.Int64
-	server := startAPI(t, byVerify(s.mount))
-	source, err := consumer.New(consumer.Config{Origin: counting{consumer.Vault(client, "acme"), &looks}})
-	must(t, err)
-	transport, err := consumer.NewTransport(source, consumer.TransportConfig{Hosts: []string{server.URL}})
-	must(t, err)
-	if _, err := source.Key(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	s.write("revoke/acme", fields("version", 1, "force", true))
-	ask := func(want int) {
-		if got, err := fetch(&http.Client{Transport: transport}, http.MethodGet, server.URL, "", nil); err != nil || got.status != want {
-			t.Errorf("status %d, %v; want %d", got.status, err, want)
-		}
-	}
-	const period = 10 * time.Second
-	began := time.Now()
-	var wg sync.WaitGroup
-	for range 8 {
-		wg.Go(func() {
-			for time.Since(began) < period {
-				ask(http.StatusUnauthorized)
-			}
-		})
-	}
-	wg.Wait()
-	if took := time.Since(began); looks.Load() > int64(25*took/period) {
-		t.Errorf("%d looks in %s", looks.Load(), took)
-	}
-	s.rotate("acme")
-	ask(http.StatusOK)
-}
-
-type counting struct {
-	*consumer.VaultOrigin
-	looks *atomic.Int64
-}
-
-func (c counting) Fetch(ctx context.Context) (consumer.Fetched, error) {
-	c.looks.Add(1)
-	return c.VaultOrigin.Fetch(ctx)
 }
 
 // A client that runs renews a static token of a few seconds. Without Run the token

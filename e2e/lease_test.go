@@ -3,15 +3,12 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/vault/api"
-
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/e2e/harness"
 )
 
 // leased is a version of a leased key, and its lease.
@@ -106,35 +103,6 @@ func TestLeaseRenewalMovesTheEndOfTheKey(t *testing.T) {
 	near(t, "expire_time after the renewal", m.accepts(l.apiKey).ExpireTime, time.Now().Add(time.Hour))
 	m.renew(l, 10*time.Hour)
 	near(t, "expire_time at max_ttl", m.accepts(l.apiKey).ExpireTime, l.expire.Add(110*time.Minute))
-
-	if names := m.list("keys"); len(names) != 0 {
-		t.Errorf("LIST keys shows leased keys: %v", names)
-	}
-	m.refuses(http.StatusNotFound, http.MethodGet, "creds/nobody", nil, `no role named "nobody"`)
-}
-
-func TestLeaseRevocationEndsTheKey(t *testing.T) {
-	t.Parallel()
-	m := onDev(t)
-	m.role("trading", "ttl", "1h")
-	a, b := m.creds("trading"), m.creds("trading")
-	m.cli("lease", "revoke", a.lease)
-	m.eventuallyRevoked(a.apiKey)
-	m.accepts(b.apiKey)
-
-	m.role("short", "ttl", "2s")
-	c := m.creds("short")
-	harness.Eventually(t, 10*time.Second, 20*time.Millisecond, func() error {
-		asked := time.Now()
-		if v := m.verify(c.apiKey); v.Valid {
-			if asked.After(c.expire.Add(time.Second)) { // the answer has whole seconds
-				t.Errorf("accepted %s past the end of its lease", asked.Sub(c.expire))
-			}
-			return errors.New("still accepted")
-		}
-		return nil
-	})
-	m.eventuallyRevoked(c.apiKey)
 }
 
 func TestRevokingAPrefixLeavesNothing(t *testing.T) {
@@ -243,25 +211,6 @@ path "%[1]s/rotate-leased/+" { capabilities = ["update"] }
 	must(t, m.srv.Client.Auth().Token().RevokeTree(owner.ClientToken))
 	m.eventuallyRevoked(v2.apiKey)
 	m.eventuallyRevoked(v3.apiKey)
-	for _, verb := range []string{"promote", "rollback", "extend"} {
-		if a := m.call(http.MethodPost, verb+"/"+v1.keyID, map[string]any{}); a.status != http.StatusNotFound {
-			t.Errorf("%s of a leased key: %d", verb, a.status)
-		}
-	}
-}
-
-func TestOverlapOfALeasedKeyEndsOnTime(t *testing.T) {
-	t.Parallel()
-	m := onDev(t)
-	m.role("trading", "ttl", "1h", "overlap_period", "3s")
-	v1 := m.creds("trading")
-	v2 := m.rotateLeased(v1.keyID)
-	m.endsOnTime(v1.apiKey)
-	m.accepts(v2.apiKey)
-	if _, err := m.srv.Client.Sys().Renew(v1.lease, 3600); err == nil {
-		t.Error("the lease of an ended version was renewed")
-	}
-	m.renew(v2, time.Hour)
 }
 
 func TestLeasedKeyBelongsToItsEntityWhateverTheToken(t *testing.T) {

@@ -81,13 +81,7 @@ func TestPrometheusScrapesTheMetricsThroughVault(t *testing.T) {
 	})
 
 	// Prometheus does not count an increase that came before its first scrape.
-	eventually(t, 60*time.Second, func() error {
-		samples, err := prometheus.Query(`apikeys_verifications_total{role="trading",code="COMPROMISED"}`)
-		if err == nil && (len(samples) != 1 || samples[0].Value != "0") {
-			err = fmt.Errorf("not scraped yet: %v", samples)
-		}
-		return err
-	})
+	sampled(t, prometheus, `apikeys_verifications_total{role="trading",code="COMPROMISED"}`, "0")
 	for range 3 {
 		m.accepts(first)
 	}
@@ -98,41 +92,26 @@ func TestPrometheusScrapesTheMetricsThroughVault(t *testing.T) {
 	m.write("revoke/acme", fields("version", 1, "compromised", true))
 	m.rejects("COMPROMISED", first)
 
-	eventually(t, 60*time.Second, func() error {
-		for expr, want := range map[string]string{
-			`apikeys_verifications_total{role="trading",code="VALID"}`:                     "5",
-			`apikeys_verifications_total{role="trading",code="COMPROMISED"}`:               "1",
-			`apikeys_verifications_total{role="",code="MALFORMED"}`:                        "1",
-			`apikeys_verifications_total{role="trading",code="RETIRED"}`:                   "0",
-			`apikeys_rotations_total{role="trading",trigger="manual"}`:                     "1",
-			`sum(apikeys_rotations_total)`:                                                 "1",
-			`apikeys_transitions_total{type="version.activated"}`:                          "2",
-			`apikeys_build_info{version="` + pluginVersion + `",commit="e2e"}`:             "1",
-			`apikeys_outbox_depth{hook="siem"} > bool 0`:                                   "1",
-			`count(apikeys_rollovers)`:                                                     "5",
-			`sum(apikeys_cache_requests_total{cache="keys",result="hit"}) > bool 0`:        "1",
-			`up{mount="` + m.path + `"}`:                                                   "1",
-			`sum(increase(apikeys_verifications_total{code="COMPROMISED"}[10m])) > bool 0`: "1",
-		} {
-			samples, err := prometheus.Query(expr)
-			if err != nil {
-				return err
-			}
-			if len(samples) != 1 || samples[0].Value != want {
-				return fmt.Errorf("%s is %v, want %s", expr, samples, want)
-			}
-		}
-		return nil
-	})
+	for expr, want := range map[string]string{
+		`apikeys_verifications_total{role="trading",code="VALID"}`:                     "5",
+		`apikeys_verifications_total{role="trading",code="COMPROMISED"}`:               "1",
+		`apikeys_verifications_total{role="",code="MALFORMED"}`:                        "1",
+		`apikeys_verifications_total{role="trading",code="RETIRED"}`:                   "0",
+		`apikeys_rotations_total{role="trading",trigger="manual"}`:                     "1",
+		`sum(apikeys_rotations_total)`:                                                 "1",
+		`apikeys_transitions_total{type="version.activated"}`:                          "2",
+		`apikeys_build_info{version="` + pluginVersion + `",commit="e2e"}`:             "1",
+		`apikeys_outbox_depth{hook="siem"} > bool 0`:                                   "1",
+		`count(apikeys_rollovers)`:                                                     "5",
+		`sum(apikeys_cache_requests_total{cache="keys",result="hit"}) > bool 0`:        "1",
+		`up{mount="` + m.path + `"}`:                                                   "1",
+		`sum(increase(apikeys_verifications_total{code="COMPROMISED"}[10m])) > bool 0`: "1",
+	} {
+		sampled(t, prometheus, expr, want)
+	}
 
 	// The alert for a compromised key fires, and no rule has an error.
-	eventually(t, 60*time.Second, func() error {
-		samples, err := prometheus.Query(`ALERTS{alertname="ApikeysCompromisedKeyUsed",alertstate="firing"}`)
-		if err == nil && len(samples) != 1 {
-			err = fmt.Errorf("the alert does not fire: %v", samples)
-		}
-		return err
-	})
+	sampled(t, prometheus, `ALERTS{alertname="ApikeysCompromisedKeyUsed",alertstate="firing"}`, "1")
 	var rules struct {
 		Groups []struct {
 			Rules []struct{ Name, Health, LastError string }
@@ -166,6 +145,18 @@ func TestPrometheusScrapesTheMetricsThroughVault(t *testing.T) {
 			}
 		}
 	}
+}
+
+// sampled waits until a query has exactly one sample, with this value.
+func sampled(t *testing.T, prometheus *harness.Prometheus, expr, want string) {
+	t.Helper()
+	eventually(t, 60*time.Second, func() error {
+		samples, err := prometheus.Query(expr)
+		if err == nil && (len(samples) != 1 || samples[0].Value != want) {
+			err = fmt.Errorf("%s is %v, want %s", expr, samples, want)
+		}
+		return err
+	})
 }
 
 // checkDashboard runs every query of a dashboard. None may fail, and at least want of

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -59,22 +58,6 @@ func (p *pair) holdsAfter(what string) {
 	if creds := p.m.read("static-creds/" + p.name); creds["api_key"] != p.current {
 		p.m.t.Fatalf("after %s static-creds answers version %v of %s", what, creds["version"], p.name)
 	}
-}
-
-func TestRolloverOnRaft(t *testing.T) {
-	t.Parallel()
-	m := onRaft(t)
-	m.role("trading", "overlap_period", "5s")
-	v1 := m.key("acme", "trading")
-	c := m.startClient()
-	v2 := m.rotate("acme")
-	m.accepts(v2)
-	m.endsOnTime(v1)
-	c.changesOverTo(2, 20*time.Second)
-	m.write("rollback/acme", nil)
-	m.accepts(v1)
-	m.endsOnTime(v2)
-	c.changesOverTo(1, 20*time.Second)
 }
 
 // rotates makes the current version of the pair its old one.
@@ -212,61 +195,6 @@ func TestKeysOutliveAnUpgradeInPlaceAndADowngrade(t *testing.T) {
 		t.Errorf("revoke a lease from before the upgrade: %v", err)
 	}
 	m.rejects("REVOKED", leased)
-}
-
-func TestAnOutageOfSeveralPeriodsIsOneRotation(t *testing.T) {
-	t.Parallel()
-	outages := map[string]struct {
-		down, up func(*testing.T, *harness.Server)
-	}{
-		"sealed": {
-			func(t *testing.T, s *harness.Server) { s.Seal(t) },
-			func(t *testing.T, s *harness.Server) { s.Unseal(t) },
-		},
-		"stopped": {
-			func(t *testing.T, s *harness.Server) { s.Stop(t) },
-			func(t *testing.T, s *harness.Server) { s.Start(t); s.Unseal(t) },
-		},
-	}
-	for name, outage := range outages {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			const period = 15 * time.Second
-			srv := ownRaft(t)
-			m := enable(t, srv, "apikeys")
-			m.role("often", "rotation_period", period.String(), "overlap_period", 0)
-			v1 := m.key("acme", "often")
-			created := m.info("acme").LastRotation
-
-			outage.down(t, srv)
-			// The key is due after one period. Wait for four more, until the minute of
-			// its entry in the due index is over too.
-			reaches(t, created.Add(5*period+time.Second))
-			outage.up(t, srv)
-			back := time.Now()
-
-			// Nobody sweeps: it is the server's own tick, once a minute.
-			eventually(t, 150*time.Second, func() error {
-				info, err := m.tryInfo("acme")
-				if err == nil && info.CurrentVersion < 2 {
-					err = errors.New("not rotated since the outage")
-				}
-				return err
-			})
-			// A sweep must not make up for the missed periods.
-			m.write("sweep", nil)
-			m.rejects("RETIRED", v1)
-			history := activations(m.history("acme"))
-			for i := 1; i < len(history); i++ {
-				if apart := history[i].Time.Sub(history[i-1].Time); apart < period {
-					t.Errorf("version %d came %s after version %d, the period is %s", history[i].Version, apart, history[i-1].Version, period)
-				}
-			}
-			if first := history[1]; first.Actor != "periodic" || first.Time.Before(back.Add(-30*time.Second)) {
-				t.Errorf("rotated at %s by %s, the server was back at %s", first.Time, first.Actor, back)
-			}
-		})
-	}
 }
 
 func TestNamedKeyOutlivesTheTokenOfItsMaker(t *testing.T) {

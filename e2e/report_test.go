@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"encoding/csv"
+	"fmt"
 	"net/http"
 	"os/exec"
 	"slices"
@@ -77,5 +78,47 @@ func TestAViewerLearnsWhatHappenedToKeys(t *testing.T) {
 		if got := rows[4][slices.Index(rows[0], column)]; got != want {
 			t.Errorf("%s is %q, want %q", column, got, want)
 		}
+	}
+}
+
+func TestHistoryTellsItAll(t *testing.T) {
+	t.Parallel()
+	m := onDev(t)
+	m.role("trading", "overlap_period", "1h")
+	m.key("acme", "trading")
+	m.rotate("acme", "activation_delay", "1h", "reason", "quarterly")
+	m.write("promote/acme", nil)
+	m.write("extend/acme", fields("overlap_period", "2h", "reason", "slow clients"))
+	m.write("rollback/acme", fields("reason", "clients fail"))
+	m.write("retire/acme", fields("force", true))
+	m.write("revoke/acme", fields("version", 1, "compromised", true, "rotate", true, "reason", "leaked"))
+	m.must(http.MethodPatch, "keys/acme", fields("enabled", false))
+
+	var got []string
+	for _, e := range m.history("acme") {
+		if e.Actor == "" || e.Time.IsZero() || time.Since(e.Time) > 10*time.Minute {
+			t.Errorf("without who or when: %+v", e)
+		}
+		line := e.Type
+		if e.Version > 0 {
+			line += fmt.Sprint(" ", e.Version)
+		}
+		if e.Reason != "" {
+			line += " (" + e.Reason + ")"
+		}
+		got = append(got, line)
+	}
+	want := []string{
+		"key.created", "version.created 1", "version.activated 1",
+		"version.created 2 (quarterly)",
+		"version.retiring 1", "version.activated 2",
+		"overlap.extended 1 (slow clients)",
+		"key.rolled_back 1 (clients fail)", "version.retiring 2 (clients fail)", "version.activated 1 (clients fail)",
+		"version.retired 2", "rollover.completed 2",
+		"version.compromised 1 (leaked)", "version.created 3 (leaked)", "version.activated 3 (leaked)",
+		"key.updated",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("history:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }

@@ -7,8 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -220,3 +223,56 @@ func TestARevocationDuringAFailover(t *testing.T) {
 
 // requestTimeout is the default timeout of a verifier's requests.
 const requestTimeout = 2 * time.Second
+
+func TestVerifierBridgesASealedVault(t *testing.T) {
+	t.Parallel()
+	srv := ownRaft(t)
+	m := enable(t, srv, "apikeys")
+	m.role("trading", "overlap_period", "1h")
+	cached, other := m.key("acme", "trading"), m.key("other", "trading")
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	must(t, err)
+	t.Cleanup(func() { _ = log.Close() })
+	v := m.startVerifier("edge", func(c *verifier.Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })
+	wants := func(verdict verifier.Verdict, apiKey string) {
+		t.Helper()
+		if r, err := v.Verify(t.Context(), apiKey, verifier.Check{}); r.Verdict != verdict {
+			t.Errorf("%s %s %v, want %s", r.Verdict, r.Code, err, verdict)
+		}
+	}
+	// recovers waits until the feed works, and the keys are cached in its current epoch.
+	recovers := func(apiKeys ...string) {
+		t.Helper()
+		eventually(t, 60*time.Second, func() error {
+			if h := v.Health(); !h.Ready || h.LastError != nil {
+				return fmt.Errorf("the feed is not well: %w", h.LastError)
+			}
+			for _, apiKey := range apiKeys {
+				r, err := v.Verify(t.Context(), apiKey, verifier.Check{})
+				if r.Verdict == verifier.Refused {
+					t.Errorf("a valid key was refused: %s", r.Code)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	recovers(cached)
+	srv.Seal(t)
+	wants(verifier.Accepted, cached)
+	wants(verifier.Unavailable, other)
+	becomes(t, 20*time.Second, "whether the loss of the feed is noticed", true, func() bool { return v.Health().LastError != nil })
+	wants(verifier.Accepted, cached)
+	srv.Unseal(t)
+	recovers(other, cached)
+	m.write("revoke/acme", fields("all", true, "force", true))
+	becomes(t, 10*time.Second, "the code of a revoked key", record.CodeRevoked, func() record.Code {
+		r, _ := v.Verify(t.Context(), cached, verifier.Check{})
+		return r.Code
+	})
+	if found := issued.FindIn([]byte(harness.ReadFile(t, log.Name()))); len(found) > 0 {
+		t.Errorf("the log has %v in clear", found)
+	}
+}

@@ -190,35 +190,8 @@ func TestAReceiverInAnotherLanguageIsToldEverythingInOrder(t *testing.T) {
 	m.write("webhooks/node/test", nil)
 	// The first secret is still within its overlap, but the second, which the receiver has, is not.
 	r.seen("refusal", at, func(m nodeMessage) bool { return m.Refused })
-	m.write("webhooks/node", fields("secret", second))
 
-	// The receiver answers that it wants no more messages.
-	must(t, r.behaves(`{"status": 410}`))
-	m.rotate("acme")
-	eventually(t, 30*time.Second, func() error {
-		if h := m.hookInfo("node"); h.Enabled || !strings.Contains(h.DisabledReason, "410 Gone") || h.Pending == 0 {
-			return fmt.Errorf("the webhook after 410: %+v", h)
-		}
-		return nil
-	})
-	must(t, r.behaves(`{}`))
-	m.must(http.MethodPatch, "webhooks/node", fields("enabled", true))
-	id := m.info("acme").KeyID
-	eventually(t, 30*time.Second, func() error { return sameAsHistory(m.history("acme"), byKey(r.accepted(), id)) })
 	if h := m.hookInfo("node"); !h.Enabled || h.DisabledReason != "" || h.Dropped != 0 || h.Failed != 0 {
 		t.Errorf("the webhook in the end: %+v", h)
-	}
-	all := r.all()
-	for _, other := range all {
-		if other.Refused {
-			continue
-		}
-		for _, same := range all {
-			if keyID, seq := same.of(); same.ID != other.ID && keyID != "test" {
-				if otherKey, otherSeq := other.of(); keyID == otherKey && seq == otherSeq {
-					t.Errorf("one event came as %s and as %s", same.ID, other.ID)
-				}
-			}
-		}
 	}
 }

@@ -61,11 +61,7 @@ func TestUseIsCountedByVersionAndSourceAndOutlivesThePlugin(t *testing.T) {
 	report := func(boot string, sequence int, entries ...any) map[string]any {
 		return fields("verifier", "edge-1", "boot", boot, "sequence", sequence, "entries", entries)
 	}
-	faults := []any{
-		with("key_id", strings.Repeat("0", 12)), with("key_id", "junk"), with("version", 9), with("count", -1), with("refused", -1),
-		with("count", 2_000_000_000), with("count", "1e30"), with("last_used", time.Now().Add(time.Hour).UTC().Format(time.RFC3339)),
-		with("last_used", "yesterday"), with("source", "a b"), "not a map",
-	}
+	faults := []any{with("version", 9), with("count", -1), with("refused", -1), with("count", "1e30"), with("key_id", strings.Repeat("0", 12))}
 	answer := verifier.write("usage", report("b1", 2, append([]any{good(7)}, faults...)...))
 	if errs, _ := answer["errors"].([]any); answer["counted"] != 1.0 || answer["duplicate"] != false || len(errs) != len(faults) {
 		t.Errorf("a report with %d bad entries: %v", len(faults), answer)

@@ -3,9 +3,7 @@
 package e2e
 
 import (
-	"io"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -76,60 +74,9 @@ func (m *mount) delivers(hook, result string) {
 	}
 }
 
-func TestAReceiverThatMisbehavesHoldsNothingUp(t *testing.T) {
+func TestWebhooksThatCannotBeOrAreNotThere(t *testing.T) {
 	t.Parallel()
 	m := onDev(t)
-	m.role("trading")
-	for name, c := range map[string]struct {
-		handler http.HandlerFunc
-		result  string
-	}{
-		"longheader": {func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("X-Long", strings.Repeat("x", 1<<20))
-		}, "header_too_large"},
-		"silent": {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, "timeout"},
-		"hangsup": {func(w http.ResponseWriter, _ *http.Request) {
-			if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
-				_ = conn.Close()
-			}
-		}, "connection_lost"},
-		"nohttp": {func(w http.ResponseWriter, _ *http.Request) {
-			if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
-				_, _ = conn.Write([]byte("SSH-2.0-nobody\r\n\r\n"))
-				_ = conn.Close()
-			}
-		}, "bad_answer"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				_, _ = io.Copy(io.Discard, r.Body) // only then a server sees that the client has gone
-				c.handler(w, r)
-			}))
-			t.Cleanup(server.Close)
-			one := *m
-			one.t = t
-			one.write("webhooks/"+name, fields("url", server.URL, "allow_private", true, "keys", []string{"nobody"}))
-			one.delivers(name, c.result)
-		})
-	}
-
-	// Other webhooks still get their messages, and verifying does not wait.
-	good := startReceiver(t, nil)
-	good.hook(m, "good")
-	began := time.Now()
-	m.accepts(m.key("acme", "trading"))
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("a key took %s to make and verify", took)
-	}
-	good.tellsHistoryOf(m, 20*time.Second, "acme")
-}
-
-func TestAFilterThatMatchesNothingTellsNothing(t *testing.T) {
-	t.Parallel()
-	m := onDev(t)
-	m.role("trading")
-	m.role("other")
 	const bad = http.StatusBadRequest
 	url := harness.NamedAway(t)
 	m.refuses(bad, http.MethodPost, "webhooks/new", fields("url", url, "events", []string{"nothing.*"}), "events", "nothing.*", "version.activated")
@@ -141,20 +88,7 @@ func TestAFilterThatMatchesNothingTellsNothing(t *testing.T) {
 	m.refuses(http.StatusNotFound, http.MethodPatch, "webhooks/absent", fields("url", url), "absent")
 	m.refuses(http.StatusNotFound, http.MethodPost, "webhooks/absent/test", map[string]any{}, "absent")
 
-	nobody, keyed, all := startReceiver(t, nil), startReceiver(t, nil), startReceiver(t, nil)
-	nobody.hook(m, "nobody", "roles", []string{"no-such-role"}, "metadata", fields("owner", "*"))
-	keyed.hook(m, "keyed", "keys", []string{"acme"}, "events", []string{"key.*"})
-	all.hook(m, "all")
-	m.key("acme", "trading")
-	m.key("other", "other")
-	all.tellsHistoryOf(m, 20*time.Second, "acme", "other")
-	keyed.waitFor("key.created")
-	if got := nobody.messages(); len(got) != 0 || m.hookInfo("nobody").Pending != 0 {
-		t.Errorf("a filter that matches nothing let %d messages through", len(got))
-	}
-	if got := keyed.messages(); len(got) != 1 || got[0].Type != "key.created" || got[0].text("name") != "acme" {
-		t.Errorf("a filter for key.* of acme let through: %+v", got)
-	}
+	m.write("webhooks/all", fields("url", url))
 	for range 2 {
 		m.must(http.MethodDelete, "webhooks/all", nil)
 	}

@@ -14,7 +14,7 @@ import (
 func edgeSeries(t *testing.T) deploytest.Series {
 	t.Helper()
 	g := newTestGateway(t, testConfig)
-	v, err := verifier.New(verifier.Config{Engine: &hanging{}, Name: "edge"})
+	v, err := verifier.New(verifier.Config{Engine: struct{ verifier.Engine }{}, Name: "edge"})
 	must(t, err)
 	g.metrics.registry.MustRegister(verifierprom.NewCollector(v))
 	for _, reason := range Reasons() {

@@ -5,6 +5,7 @@ package gateway
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -18,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/record"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier"
 )
 
@@ -406,7 +408,8 @@ func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
 // the gateway asks the wrong mount.
 func TestTheLogHasTheIDOfAKeyThatNobodyHas(t *testing.T) {
 	t.Parallel()
-	elsewhere := makeKey(t, "Elsewhere001")
+	elsewhere, err := token.New(rand.Reader, token.Format{}, "Elsewhere001")
+	must(t, err)
 	g := newTestGateway(t, testConfig)
 	g.ask("GET", "/v1/orders", http.Header{"X-Api-Key": {elsewhere}})
 	if got := g.access.String(); !strings.Contains(got, `"code":"NOT_FOUND"`) || !strings.Contains(got, `"key_id":"Elsewhere001"`) || strings.Contains(got, elsewhere) {

@@ -3,9 +3,16 @@
 package gateway
 
 import (
+	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
+
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	"google.golang.org/grpc/codes"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/verifier"
 )
 
 const schemesConfig = `
@@ -90,5 +97,77 @@ listener "grpc" {
 	denied := answer.GetDeniedResponse()
 	if !strings.HasPrefix(denied.GetBody(), `{"type":"about:blank",`) || !strings.Contains(told(denied.GetHeaders()), "content-type=application/problem+json") {
 		t.Errorf("over gRPC: %v", answer)
+	}
+}
+
+// panicking is a verifier that panics with this value, or by an index out of range if it
+// is nil.
+type panicking struct{ with any }
+
+func (p panicking) Verify(_ context.Context, apiKey string, _ verifier.Check) (verifier.Result, error) {
+	if p.with == nil {
+		return verifier.Result{}, []error{}[len(apiKey)]
+	}
+	panic(p.with)
+}
+
+func TestAPanicIsUnavailableAndTellsNoKey(t *testing.T) {
+	t.Parallel()
+	for _, with := range []any{nil, errors.New("fault with " + goodKey), "fault with " + goodKey} {
+		g := newTestGateway(t, testConfig)
+		g.verifier = panicking{with}
+		answer := g.ask(http.MethodGet, "/v1/orders", http.Header{"X-Api-Key": {goodKey}})
+		if answer.StatusCode != http.StatusServiceUnavailable || answer.Header.Get("Retry-After") == "" || answer.Body != "unavailable\n" {
+			t.Errorf("over HTTP: %d %s", answer.StatusCode, answer.Body)
+		}
+		denied := g.check(t, http.MethodGet, "/v1/orders", "203.0.113.9", map[string]string{"x-api-key": goodKey})
+		if denied.GetDeniedResponse().GetStatus().GetCode() != http.StatusServiceUnavailable || codes.Code(denied.GetStatus().GetCode()) != codes.Unavailable {
+			t.Errorf("over gRPC: %v", denied)
+		}
+		log := g.log.String()
+		if strings.Count(log, "a bug in the gateway") != 2 || !strings.Contains(log, "panicking.Verify") {
+			t.Errorf("the log does not say where: %s", log)
+		}
+		if strings.Contains(log, goodKey) || with == nil && !strings.Contains(log, "index out of range") {
+			t.Errorf("the log: %s", log)
+		}
+		g.metric(t, `apikeys_gateway_requests_total{code="UNAVAILABLE",protocol="grpc",route="none"} 1`)
+		g.metric(t, `apikeys_gateway_requests_total{code="UNAVAILABLE",protocol="http",route="none"} 1`)
+	}
+}
+
+// TestEmptyMessages checks that neither a request nor a header field that is nil makes the
+// gateway panic.
+func TestEmptyMessages(t *testing.T) {
+	t.Parallel()
+	g := newTestGateway(t, testConfig)
+	answer, err := (&extAuthz{gateway: g.Gateway}).Check(t.Context(), nil)
+	if err != nil || codes.Code(answer.GetStatus().GetCode()) != codes.PermissionDenied {
+		t.Errorf("no message: %v, %v", answer, err)
+	}
+	if h := (envoyHeaders{each: []*corev3.HeaderValue{nil}}); len(h.Values("x")) != 0 {
+		t.Error("a field that is none has a value")
+	}
+}
+
+// TestTheProxyIsNotTheClient uses a key that is bound to the network of the proxy. If the
+// proxy does not name the client, its own address does not count instead.
+func TestTheProxyIsNotTheClient(t *testing.T) {
+	t.Parallel()
+	g := newTestGateway(t, testConfig)
+	bound := *g.keys.known[boundKey].Key
+	bound.BoundCIDRs = []string{"127.0.0.0/8"}
+	result := g.keys.known[boundKey]
+	result.Key = &bound
+	g.keys.known[boundKey] = result
+	for client, want := range map[string]int{"": http.StatusForbidden, "203.0.113.9": http.StatusForbidden, "127.0.0.2": http.StatusOK} {
+		fields := http.Header{"X-Api-Key": {boundKey}, "X-Forwarded-For": {}}
+		if client != "" {
+			fields["X-Forwarded-For"] = []string{client}
+		}
+		answer := g.ask(http.MethodGet, "/v1/orders", fields)
+		if answer.StatusCode != want {
+			t.Errorf("client %q: %d, want %d", client, answer.StatusCode, want)
+		}
 	}
 }
