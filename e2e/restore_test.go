@@ -76,6 +76,7 @@ func TestARestoredSnapshotIsRepaired(t *testing.T) {
 			keep(a.data["api_key"])
 		}
 	}
+	began := time.Now()
 	forEach(func(i int, name string) {
 		key := fields("role", "partner")
 		if i%10 == 0 {
@@ -85,6 +86,7 @@ func TestARestoredSnapshotIsRepaired(t *testing.T) {
 		write(http.MethodPost, "keys/"+name, key)
 		write(http.MethodPost, "rotate/"+name, fields())
 	})
+	creation := time.Since(began)
 	m.key("due", "auto")
 	hooked := startReceiver(t, func(message, int) int { return http.StatusServiceUnavailable })
 	hooked.hook(m, "customer", "keys", "stopped")
@@ -130,10 +132,13 @@ func TestARestoredSnapshotIsRepaired(t *testing.T) {
 		}
 	})
 	keep(m.key("last", "partner"))
-	verdicts := func() (codes []string) {
-		for _, token := range tokens {
-			codes = append(codes, m.verify(token, "scopes", "write", "source_ip", "192.0.2.1").Code)
-		}
+	verdicts := func() []string {
+		codes := make([]string, len(tokens))
+		forEach(func(i int, _ string) {
+			for ; i < len(tokens); i += n {
+				codes[i] = m.verify(tokens[i], "scopes", "write", "source_ip", "192.0.2.1").Code
+			}
+		})
 		return codes
 	}
 	before := verdicts()
@@ -166,9 +171,10 @@ func TestARestoredSnapshotIsRepaired(t *testing.T) {
 	says(follower, "is newer than the mount")
 	follower.Signal(t, syscall.SIGTERM)
 
-	began := time.Now()
+	began = time.Now()
 	code, out := people(t, m, "", "restore", "-yes", file)
-	t.Logf("%d keys: the export has %d bytes, and restore takes %s", n, len(exported), time.Since(began).Round(100*time.Millisecond))
+	t.Logf("%d keys: the export has %d bytes, and restore takes %s; creating and rotating them took %s",
+		n, len(exported), time.Since(began).Round(100*time.Millisecond), creation.Round(100*time.Millisecond))
 	if code != 3 || !strings.Contains(out, "incidents/customer-6 is lost") || strings.Contains(out, "may be refused") {
 		t.Errorf("restore: exit %d\n%s", code, out)
 	}
