@@ -24,6 +24,8 @@ git -c tar.umask=0022 -c 'tar.tar.gz.command=gzip -cn' archive --format=tar.gz -
 
 # A build leaves files beside its sources.
 git -c tar.umask=0022 archive HEAD sdk/python sdk/typescript | tar -x -C "$work"
+# The packages do not have the pages that their READMEs link to.
+sed -i "s|](\.\./\.\./|](https://$(sed -n 's/^module //p' go.mod)/blob/$(git rev-parse HEAD)/|g" "$work"/sdk/{python,typescript}/README.md
 # To Python, a build between two releases or with changes is a local version.
 sed -i "s/^version = .*/version = \"$(sed -E 's/-([0-9]+-g[0-9a-f]+(-dirty)?|dirty)$/+\1/' <<<"$number")\"/" "$work/sdk/python/pyproject.toml"
 python=python3
