@@ -41,7 +41,7 @@ func (b *Backend) pathRoleRotate() []*framework.Path {
 		DisplayAttrs: display("role-rotation"),
 		Fields: join(roleFields(), overrideFields(), reasonFields(), fields{
 			fieldKeys:   listField("Names of up to 1000 keys of this role. By default all."),
-			fieldAction: textField("pause, resume or stop the job under way, instead of starting one. Only with reason."),
+			fieldAction: textField("pause, resume or stop the job under way, instead of starting one. It takes no other field but reason."),
 		}),
 		Operations: map[logical.Operation]framework.OperationHandler{
 			logical.UpdateOperation: b.forwarded(b.rotateRole, "Start to rotate the keys of a role, or pause, resume or stop that.",
