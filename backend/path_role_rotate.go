@@ -67,12 +67,9 @@ func (b *Backend) rotateRole(ctx context.Context, c *call) (*logical.Response, e
 	}
 	unlock := c.store.LockRole(name)
 	defer unlock()
-	r, err := c.store.Role(ctx, name)
+	r, err := c.existingRole(ctx, name, noRole)
 	if err != nil {
 		return nil, err
-	}
-	if r == nil {
-		return nil, noRole(name)
 	}
 	if r.Disabled {
 		return nil, disabledRole(name)
@@ -129,11 +126,9 @@ func (c *call) controlRotation(ctx context.Context, name string) (*logical.Respo
 	if err != nil {
 		return nil, err
 	}
-	switch r, err := c.store.Role(ctx, name); {
+	switch r, err := c.existingRole(ctx, name, noRole); {
 	case err != nil:
 		return nil, err
-	case r == nil:
-		return nil, noRole(name)
 	case r.Disabled && action == actionResume:
 		return nil, disabledRole(name)
 	}
