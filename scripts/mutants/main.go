@@ -36,9 +36,10 @@ type options struct {
 }
 
 func main() {
-	o := options{root: ".", shared: "backend", results: "dist/mutants/results.jsonl", equivalent: "scripts/mutants/equivalent.txt"}
+	o := options{root: ".", results: "dist/mutants/results.jsonl", equivalent: "scripts/mutants/equivalent.txt"}
 	tool := flag.String("gremlins", "gremlins", "the `path` of gremlins")
 	flag.DurationVar(&o.limit, "limit", 0, "the processor time of the tests for one mutant; one that outlives it is not noticed (default: no limit)")
+	flag.StringVar(&o.shared, "shared", "backend", "the `folder` whose tests run besides those of a mutant's package; name that package to leave out the slow build of backend")
 	flag.IntVar(&o.jobs, "jobs", 3*runtime.NumCPU(), "how many tests run at once; many of them only wait")
 	flag.BoolVar(&o.again, "again", false, "try again what was not noticed, unless it is listed as equivalent")
 	flag.BoolVar(&o.dry, "dry", false, "compile the tests with the mutants and report, but run nothing")
