@@ -140,28 +140,25 @@ func (c *call) savedKeys() ([]*keyring.Key, error) {
 // deletedAmong returns the ids of those exports that the mount does not have because they were deleted here: it
 // has evidence of them. A key that was lost with the restore has left none.
 func (c *call) deletedAmong(ctx context.Context, exports []*keyring.Key) (map[string]bool, error) {
-	deleted, q := map[string]bool{}, evidence.Query{Limit: maxItems}
+	deleted, q := map[string]bool{}, evidence.Query{Keys: map[string]bool{}, Limit: maxItems}
 	for _, e := range exports {
 		k, err := c.store.KeyInPassing(ctx, e.ID)
 		if err != nil && !errors.Is(err, store.ErrDamaged) {
 			return nil, err
 		}
 		if k == nil && e.Deleted.IsZero() {
-			if deleted[e.ID] = false; q.From.IsZero() || e.CreatedTime.Before(q.From) {
+			if q.Keys[e.ID] = true; q.From.IsZero() || e.CreatedTime.Before(q.From) {
 				q.From = e.CreatedTime // all its versions may have ended long before its last change
 			}
 		}
 	}
-	for more := len(deleted) > 0; more; {
+	for more := len(q.Keys) > 0; more; {
 		found, err := c.evidence.Read(ctx, q)
 		if err != nil {
 			return nil, err
 		}
 		for i := range found.Lines {
-			if _, absent := deleted[found.Lines[i].KeyID]; absent {
-				deleted[found.Lines[i].KeyID] = true
-			}
-			q.After = found.Lines[i].Position()
+			deleted[found.Lines[i].KeyID], q.After = true, found.Lines[i].Position()
 		}
 		more = found.More
 	}

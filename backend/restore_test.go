@@ -205,6 +205,25 @@ func TestARestoreRevivesNoKeyAndRefusesNoClient(t *testing.T) {
 	})
 }
 
+// A restore ends many keys, and asks with each batch whether its absent keys were deleted.
+func TestARestoreReadsNoKeysButThoseOfItsBatch(t *testing.T) {
+	t.Parallel()
+	m, counting := mountThatCounts(t, nil)
+	m.key("gone", nil)
+	export := m.export()
+	m.remove("keys/gone")
+	for i := range 20 {
+		m.key(fmt.Sprint("k", i), nil)
+		m.rotate(fmt.Sprint("k", i), object{fieldOverlapPeriod: 0, fieldForce: true})
+	}
+	m = m.reopen()
+	counting.Reset()
+	wantEqual(t, "the result", m.catchUp(export, object{fieldGiveBack: true}), "null")
+	if reads := counting.Under("key/").Get; reads < 1 || reads > 5 {
+		t.Errorf("one key costs %d reads of keys", reads)
+	}
+}
+
 func TestARestoreVoidsLinksAndDeliversKeys(t *testing.T) {
 	t.Parallel()
 	m := mountWithRole(t, object{fieldOverlapPeriod: "1h"})

@@ -16,9 +16,13 @@ type Query struct {
 	From, To time.Time
 	// After is the Position of the last line of the answer before, empty for the first one.
 	After string
+	// Keys has the ids of the keys whose lines are wanted. If it is nil, all are.
+	Keys map[string]bool
 	// Limit is how many lines are returned at most.
 	Limit int
 }
+
+func (q *Query) wants(keyID string) bool { return q.Keys == nil || q.Keys[keyID] }
 
 // Found is the answer to a Query.
 type Found struct {
@@ -47,7 +51,9 @@ func (l *Log) Read(ctx context.Context, q Query) (Found, error) {
 	now := l.store.Now()
 	kept := now.Add(-conf.EvidenceRetention)
 	found.Since = clock.NoLater(clock.Later(l.store.EvidenceSince(), kept), now)
-	c, err := l.compare(ctx, l.all())
+	wanted := l.all()
+	maps.DeleteFunc(wanted, func(id string, _ *waiting) bool { return !q.wants(id) })
+	c, err := l.compare(ctx, wanted)
 	if err != nil {
 		return found, err
 	}
@@ -60,6 +66,8 @@ func (l *Log) Read(ctx context.Context, q Query) (Found, error) {
 			return true
 		case !q.To.IsZero() && !line.EndedTime.Before(q.To):
 			return false
+		case !q.wants(line.KeyID):
+			return true
 		case len(found.Lines) == q.Limit:
 			found.More = true
 			return false
