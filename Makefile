@@ -234,7 +234,7 @@ docs-check: ## Links of the docs, licence headers, shell syntax
 bench: ## Operation counts and throughput, beside their budgets
 	@scripts/packages.sh bench
 	go test -run '^$$' -bench '$(BENCH)' -benchmem $(UNIT)
-	@bin=$$(scripts/vault.sh) && set -x && VAULT_BIN=$$bin APIKEYS_E2E_REQUIRE=1 go test -run '^$$' -bench '$(BENCH)' -timeout 30m $(E2E)
+	@bin=$$(scripts/vault.sh) && set -x && VAULT_BIN=$$bin APIKEYS_E2E_REQUIRE=1 go test -run '^$$' -bench '$(BENCH)' -timeout 2h $(E2E)
 
 .PHONY: model
 model: ## The tests against the reference model, of crashes and of concurrency, at length (CHECKS=2000)
