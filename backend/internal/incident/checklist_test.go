@@ -12,6 +12,13 @@ import (
 
 var t0 = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
 
+func is[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Fatalf("%s: got %v, want %v", what, got, want)
+	}
+}
+
 // done returns an incident whose work was done at t0, for two keys with a successor each.
 func done() *Incident {
 	return &Incident{
@@ -38,12 +45,12 @@ func TestChecklist(t *testing.T) {
 		state     string
 		evidence  string
 	}{
-		"ended":                      {nil, 0, nil, ItemEnded, Passed, "Vault refuses 3 versions of 2 keys"},
+		"ended":                      {nil, 0, nil, ItemEnded, Passed, "Vault refuses 3 versions of 2 keys."},
 		"ended before":               {func(i *Incident) { i.Work = Work{} }, 0, nil, ItemEnded, Passed, "nothing left to end"},
 		"with tokens of no key":      {func(i *Incident) { i.UnknownTokens = 4 }, 0, nil, ItemEnded, Passed, "3 versions of 2 keys; 4 tokens more had no key here"},
 		"some could not be":          {func(i *Incident) { i.Work.Unended = 1 }, 0, nil, ItemEnded, Open, "1 key could not be changed"},
 		"still in the overlap":       {endsAfterAnHour(0), time.Minute, nil, ItemEnded, Open, "until 2026-01-05T01:00:00Z"},
-		"not all worked on":          {func(i *Incident) { i.Finished = time.Time{} }, 0, nil, ItemEnded, Open, "the work goes on"},
+		"not all worked on":          {func(i *Incident) { i.Finished = time.Time{} }, 0, nil, ItemEnded, Open, "the work goes on: so far it has come to 3 versions of 2 keys"},
 		"every verifier has asked":   {nil, 0, []Verifier{fresh}, ItemEdge, Passed, "the only verifier accepts no old key"},
 		"one has not":                {nil, time.Minute, []Verifier{fresh, behind}, ItemEdge, Open, "1 of 2 verifiers may still accept an old key: us/1 until 2026-01-05T00:10:00Z"},
 		"one is silent for too long": {nil, 10 * time.Minute, []Verifier{fresh, behind}, ItemEdge, Passed, "none of 2 verifiers accepts"},
@@ -51,6 +58,7 @@ func TestChecklist(t *testing.T) {
 		"it did not":                 {endsAfterAnHour(time.Hour), 68 * time.Minute, []Verifier{unnamed}, ItemEdge, Open, "a program until 2026-01-05T01:09:00Z"},
 		"but forgets":                {endsAfterAnHour(time.Hour), 69 * time.Minute, []Verifier{unnamed}, ItemEdge, Passed, "the only verifier accepts no old key"},
 		"one has its new key":        {nil, 0, nil, ItemTold, Open, "1 of 2 holders has its new key; waiting for acme"},
+		"none is named":              {func(i *Incident) { i.Waiting = nil }, 0, nil, ItemTold, Open, "1 of 2 holders has its new key."},
 		"all have":                   {func(i *Incident) { i.Counts.Told = 2 }, 0, nil, ItemTold, Passed, "all 2 holders have their new key"},
 		"the only one does not":      {func(i *Incident) { i.Counts.Clients, i.Counts.Told, i.Waiting = 1, 0, i.Waiting[:1] }, 0, nil, ItemTold, Open, "0 of 1 holder has its new key; waiting for acme"},
 		"the only one has":           {func(i *Incident) { i.Counts.Clients = 1 }, 0, nil, ItemTold, Passed, "the holder has its new key"},
@@ -69,7 +77,7 @@ func TestChecklist(t *testing.T) {
 			tt.change(i)
 		}
 		for _, check := range i.Checklist(t0.Add(tt.after), tt.verifiers) {
-			if check.Item == tt.item && (check.State != tt.state || !strings.Contains(check.Evidence, tt.evidence)) {
+			if check.Item == tt.item && (check.State != tt.state || !strings.Contains(check.Evidence+".", tt.evidence)) {
 				t.Errorf("%s: %s is %s because %q, want %s and %q", name, check.Item, check.State, check.Evidence, tt.state, tt.evidence)
 			}
 		}
@@ -107,9 +115,7 @@ func TestEvidenceNamesAFew(t *testing.T) {
 		i.Waiting = append(i.Waiting, Client{Name: fmt.Sprint("key-", n)})
 	}
 	_, evidence := i.judge(ItemAdopted, t0, nil)
-	if strings.Count(evidence, "key-") != maxNamed || !strings.HasSuffix(evidence, "and 19979 more") && !strings.HasSuffix(evidence, "and 19980 more") {
-		t.Errorf("the evidence is %q", evidence)
-	}
+	is(t, "the end of the evidence", evidence[strings.LastIndex(evidence, "key-"):], "key-19 and 19980 more")
 }
 
 // TestAnEntryStaysSmall checks the size of an incident in which each part has its greatest
@@ -131,9 +137,7 @@ func TestAnEntryStaysSmall(t *testing.T) {
 		for n := range 500 {
 			i.Timeline.Add(t0.Add(time.Duration(n)*time.Minute), long, strings.Repeat(typed, 4096))
 		}
-		if len(i.Timeline.Lines) != 2*keptLines || i.Timeline.Dropped != 400 || !i.Timeline.Lines[0].Time.Equal(t0) {
-			t.Errorf("the timeline has %d lines and has dropped %d", len(i.Timeline.Lines), i.Timeline.Dropped)
-		}
+		is(t, "lines, dropped lines, first time", [3]any{len(i.Timeline.Lines), i.Timeline.Dropped, i.Timeline.Lines[0].Time}, [3]any{2 * keptLines, 400, t0})
 		for range 128 { // the most that a request may have
 			i.OverlapScopes = append(i.OverlapScopes, long)
 		}
@@ -147,4 +151,20 @@ func TestAnEntryStaysSmall(t *testing.T) {
 			t.Errorf("read back it has %d lines and has dropped %d: %v", len(again.Timeline.Lines), again.Timeline.Dropped, err)
 		}
 	}
+}
+
+func TestWhatAnIncidentSaysOfItself(t *testing.T) {
+	t.Parallel()
+	is(t, "percent of a role", (&Incident{Role: "r", Work: Work{cursor: cursor{Part: 64}}}).Percent(), 25)
+	is(t, "percent of 200 keys, and of none", [2]int{(&Incident{Keys: 200, Work: Work{Done: 50}}).Percent(), (&Incident{}).Percent()}, [2]int{25, 0})
+	is(t, "a text at its limit, and above", [2]string{shorten("abcdef", 6), shorten("ab\u00e9cde", 6)}, [2]string{"abcdef", "ab..."})
+	is(t, "bytes that are no text", shorten(strings.Repeat("\x80", 7), 6), "...")
+	is(t, "equal to its like", done().equal(done()), true)
+	is(t, "the reason in an event", message(&Incident{Reason: "leak"}, EventOpened, 1, t0).Data["reason"], "leak")
+	i := &Incident{}
+	is(t, "read", json.Unmarshal([]byte(`{"schema":1,"id":"i","mark":"i.1","mode":"replace","work":{"done":9,"versions":10,"successors":7,"unmade":2,"lost":1}}`), i), nil)
+	is(t, "the counts of commit 433cc90", i.Counts, Counts{Clients: 7, MissingSuccessors: 2, Successors: 4})
+	i.AsOf, i.Counts.MissingSuccessors = t0, 0
+	i.finish(t0)
+	is(t, "the timeline", i.Timeline.Lines[0].Text, "the work is done: 10 versions of 9 keys, with 4 successors")
 }

@@ -3,11 +3,19 @@
 package incident
 
 import (
+	"context"
+	"crypto/rand"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/feed"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
@@ -49,7 +57,59 @@ func TestOnlyASafeVersionCountsForItsClient(t *testing.T) {
 
 func TestACopyOfAnIncidentSharesOnlyWhatIsReplacedWhole(t *testing.T) {
 	t.Parallel()
-	if shared := strings.Join(storetest.Shared((*Incident).clone), " "); shared != "OverlapScopes" {
-		t.Errorf("it shares %s", shared)
+	is(t, "what it shares", strings.Join(storetest.Shared((*Incident).clone), " "), "OverlapScopes")
+}
+
+func TestWhichKeysAreLeftToCount(t *testing.T) {
+	t.Parallel()
+	live := &liveIncident{cursor: cursor{After: "b"}, waiting: []Client{{NoSuccessor: "x"}, {NoSuccessor: "x"}, {Told: true}}}
+	live.Counts = Counts{Clients: 4, Adopted: 1, Told: 2, MissingSuccessors: 2}
+	is(t, "counted before, at and after the cursor", [3]bool{live.has("a"), live.has("b"), live.has("c")}, [3]bool{true, true, false})
+	is(t, "the list lacks a client", (&liveIncidents{byUID: map[string]*liveIncident{"i.1": live}}).listsFew("i.1"), false)
+}
+
+func TestAnIncidentOutlivesARestartAndIsKeptForItsRetention(t *testing.T) {
+	t.Parallel()
+	ctx, c, pauses, targets := t.Context(), clock.NewManual(t0), 0, make([]Target, chunk+1)
+	for n := range targets {
+		targets[n].KeyID = strings.Repeat("k", n+1)
+	}
+	s, err := store.Open(ctx, storetest.NewMemory(), c, rand.Reader, true)
+	is(t, "store", err, nil)
+	r := NewRegister(NewRecords(s), Options{
+		Keeper: &lifecycle.Keeper{Clock: c, Rand: rand.Reader}, Logger: hclog.NewNullLogger(), Verifiers: func(feed.Position) []Verifier { return nil },
+		Throttle:  func() func(context.Context) { return func(context.Context) { pauses++ } },
+		Retention: func(context.Context) (time.Duration, error) { return 2 * removeOldEvery, nil },
+		MayAct:    func(context.Context) error { return context.Canceled },
+	})
+	i, err := r.Open(ctx, Incident{ID: "i", Mode: End}, targets)
+	is(t, "open", err, nil)
+	i.Unqueued = nil // there is no outbox
+	is(t, "store it so", r.open.Put(ctx, "i", i), nil)
+	r = NewRegister(NewRecords(s), r.Options)
+	_, err = r.Open(ctx, Incident{ID: "i"}, nil)
+	is(t, "open again after a restart", err, ErrExists)
+	is(t, "it is over, and a former one with its id", [2]bool{r.Over(i.UID), r.Over("i.0")}, [2]bool{false, true})
+	is(t, "count", r.Count(ctx, "i", false), nil)
+	is(t, "pauses, one before each 16 keys of a chunk", pauses, 7+1)
+	rest, err := r.next(ctx, i, cursor{After: "k"})
+	is(t, "a full chunk is the last", err == nil && rest.last, true)
+	k, v := &keyring.Key{ID: "k", Deleted: t0}, &keyring.Version{State: keyring.StateCompromised, EndedTime: t0, Incident: i.UID}
+	r.Tried(k, v, t0, "gw-1", nil, 3)
+	r.Tried(k, v, t0, "gw-2", nil, 0)
+	is(t, "uses of a key deleted at commit 433cc90", r.current(i).Tried, Tried{t0, "k", "gw-1", 3, ""})
+	is(t, "work that has to wait", r.goOn(ctx, "i"), context.Canceled)
+	is(t, "leave a part of the former one", r.parts.In("i.0").Put(ctx, targetsPart, targetList{}), nil)
+	c.Advance(time.Hour)
+	is(t, "tick", r.Tick(ctx), nil)
+	parts, err := r.parts.List(ctx)
+	is(t, "parts and workers", [3]any{strings.Join(parts, " "), err, len(r.workers)}, [3]any{i.UID + "/", nil, 1})
+	_, err = r.Close(ctx, "i", func(*Incident, []Check) error { return nil })
+	is(t, "close", err, nil)
+	for _, want := range []error{nil, nil, ErrNone} {
+		c.Advance(removeOldEvery)
+		is(t, "tick", r.Tick(ctx), nil)
+		_, err = r.Get(ctx, "i")
+		is(t, "read it, and the last search for old ones", [2]any{err, r.removedOld}, [2]any{want, c.Elapsed()})
 	}
 }
