@@ -40,7 +40,7 @@ func TestACacheIsBoundedByWeight(t *testing.T) {
 			t.Errorf("stripe %d counts %d, weighs %d, and %d are allowed", i, s.weight, weight, share)
 		}
 	}
-	put(1, 1)
+	put(1, share)
 	if _, ok := c.get(1); !ok {
 		t.Error("what was just stored is not cached")
 	}
@@ -77,31 +77,51 @@ func TestWhoGoesThroughEverythingPushesNothingOut(t *testing.T) {
 			t.Fatalf("%d was pushed out", key)
 		}
 	}
-	if all := share * cacheStripes; used+added < all*8/10 || used+added > all {
+	if all := share * cacheStripes; used+added != all-share/16*cacheStripes {
 		t.Errorf("%d of %d places are taken", used+added, all)
+	}
+}
+
+// TestNoWritesCancelEachOther checks that a read is not cached after any two events, and that
+// failed writes of many keys are all remembered.
+func TestNoWritesCancelEachOther(t *testing.T) {
+	t.Parallel()
+	c := newCache[int](1000, one[int], func() time.Duration { return 0 }, discard[int]{})
+	events := []func(){c.purge, func() { c.remove(0) }, func() { c.writing(0).done(nil) }}
+	for i := range 9 {
+		fill := c.reading(0)
+		events[i/3]()
+		events[i%3]()
+		fill(0)
+		if _, ok := c.get(0); ok {
+			t.Errorf("a read is cached after events %d and %d", i/3, i%3)
+		}
+	}
+	for key := range 100 * cacheStripes {
+		c.writing(key).done(errUncertain)
+	}
+	if !c.isUncertain(c.stripe(0), 0) {
+		t.Error("the first failed write is forgotten")
 	}
 }
 
 func TestKeyBytesGrowWithTheKey(t *testing.T) {
 	t.Parallel()
-	k := &keyring.Key{Versions: make([]keyring.Version, 1)}
-	last := keyBytes(k)
-	for what, grow := range map[string]func(){
-		"versions":            func() { k.Versions = append(k.Versions, keyring.Version{}) },
-		"scopes of a version": func() { k.Versions[0].OverlapScopes = []string{"a"} },
-		"planned scopes":      func() { k.Versions[0].PlannedScopes = []string{"a"} },
-		"reason":              func() { k.Versions[0].Reason = "a" },
-		"history":             func() { k.History = append(k.History, keyring.Event{}) },
-		"requests":            func() { k.Requests = append(k.Requests, keyring.Request{}) },
-		"scopes":              func() { k.Scopes = &[]string{"a"} },
-		"cidrs":               func() { k.BoundCIDRs = []string{"192.0.2.0/24"} },
-		"metadata":            func() { k.CustomMetadata = map[string]string{"a": "b"} },
+	texts := func(s string) int {
+		return keyBytes(&keyring.Key{
+			CreatedBy: s, CreatedByID: s, Scopes: &[]string{s}, CustomMetadata: map[string]string{s: s}, History: []keyring.Event{{Reason: s, Detail: s}},
+			Versions: []keyring.Version{{Reason: s, CreatedBy: s, CreatedByID: s, OverlapScopes: []string{s}, PlannedScopes: []string{s}}},
+		})
+	}
+	if got := texts("ab") - texts("a"); got != 12 {
+		t.Errorf("one more byte in each of 12 texts weighs %d", got)
+	}
+	for _, k := range []*keyring.Key{
+		{Versions: make([]keyring.Version, 2)}, {History: make([]keyring.Event, 2)}, {BoundCIDRs: make([]string, 2)},
+		{Requests: make([]keyring.Request, 2)}, {Attempts: make([]keyring.Request, 2)},
 	} {
-		grow()
-		if now := keyBytes(k); now <= last {
-			t.Errorf("%s weigh nothing", what)
-		} else {
-			last = now
+		if keyBytes(k) < keyBytes(&keyring.Key{})+64 {
+			t.Errorf("the elements of %+v weigh next to nothing", k)
 		}
 	}
 }

@@ -40,13 +40,21 @@ func TestFilingNeverChoosesThePresentMinuteOrAClosedOne(t *testing.T) {
 	w.tick()
 	w.clock.Advance(10 * time.Minute)
 	w.tick()
-	w.clock.Jump(-8 * time.Minute)
-	if k := w.create("set-back", w.clock.Now()); k.DueMinute != minuteOf(minutes(12)) {
-		t.Errorf("with the clock set back, filed at %d, want %d", k.DueMinute, minuteOf(minutes(12)))
+	for _, jump := range []time.Duration{-2 * time.Hour, 119 * time.Minute} {
+		w.clock.Jump(jump)
+		k := w.create(jump.String(), w.clock.Now())
+		w.counting.Reset()
+		if k = w.commit(k, w.clock.Now()); k.DueMinute != minuteOf(minutes(12)) {
+			t.Errorf("with the clock set back, filed at %d, want %d", k.DueMinute, minuteOf(minutes(12)))
+		}
+		w.expectCost("staying in the first open minute", storetest.Counts{Put: 1})
+		w.expectTick()
 	}
-	w.expectTick()
-	w.clock.Advance(9 * time.Minute)
-	w.expectTick("set-back")
+	w.clock.Advance(2 * time.Minute)
+	w.expectTick("-2h0m0s", "1h59m0s")
+	if k := w.key("1h59m0s"); w.store.IndexedAt(k.DueMinute, minutes(12)) || w.commit(k, minutes(12)).DueMinute != k.DueMinute+1 {
+		t.Error("a key may stay in the minute that was just closed")
+	}
 }
 
 func TestEachKeyComesUpOnceInItsMinute(t *testing.T) {
@@ -103,13 +111,8 @@ func TestIdleTicksCostNothing(t *testing.T) {
 		w.clock.Advance(time.Minute)
 		w.counting.Reset()
 		w.expectTick()
-		cost := w.counting.Total()
-		switch {
-		case m == 60 && cost == storetest.Counts{Delete: 1}: // the first hour's marker
-		case m == 300 && cost == storetest.Counts{Get: 1}: // the sixth hour's marker
-		case cost.All() != 0:
-			t.Errorf("minute %d cost %v: %v", m, cost, w.counting.Ops())
-		}
+		// The marker of the first hour is deleted, and that of the sixth is read.
+		w.expectCost(fmt.Sprint("minute ", m), map[int]storetest.Counts{60: {Delete: 1}, 300: {Get: 1}}[m])
 	}
 	w.clock.Advance(time.Minute)
 	w.expectTick("later")
@@ -125,13 +128,10 @@ func TestRestartFindsEverything(t *testing.T) {
 		want = append(want, id)
 	}
 	w.restart()
-	if got := w.counting.Total(); got.List != 1 || got.Get != 1 {
-		t.Errorf("the start cost %v", got)
-	}
 	w.clock.Advance(6 * time.Hour)
 	w.counting.Reset()
 	w.expectTick(want...)
-	if got := w.counting.Under("dueh/"); got.Get != 6 || got.List != 0 {
+	if got := w.counting.Under("dueh/"); got != (storetest.Counts{Get: 6, Delete: 6}) {
 		t.Errorf("the markers cost %v", got)
 	}
 	w.restart()
@@ -145,14 +145,10 @@ func TestRestartInsideATick(t *testing.T) {
 	w.create("a", minutes(1))
 	w.create("b", minutes(2))
 	w.clock.Advance(3 * time.Minute)
-	due, err := w.store.DueMinutes(t.Context())
-	if err != nil || len(due) != 2 {
-		t.Fatalf("DueMinutes = %v, %v", due, err)
-	}
+	due := w.dueMinutes()
 	w.dueIn(due[0])
-	again, err := w.store.DueMinutes(t.Context())
-	if err != nil || !slices.Equal(again, due) {
-		t.Errorf("after a tick that broke off, DueMinutes = %v, %v; want %v", again, err, due)
+	if again := w.dueMinutes(); len(due) != 2 || !slices.Equal(again, due) {
+		t.Errorf("DueMinutes = %v, and after a tick that broke off %v; want the same two", due, again)
 	}
 	w.restart()
 	w.expectTick("a", "b")
@@ -164,37 +160,24 @@ func TestAFullMinuteSpills(t *testing.T) {
 	t.Parallel()
 	const limit = 5000
 	w := newWorld(t)
-	filed := map[int64]int{}
-	for i := range 2*limit + 10 {
-		filed[w.create(fmt.Sprintf("k%05d", i), minutes(10)).DueMinute]++
-	}
 	first := minuteOf(minutes(10))
-	if filed[first] != limit || filed[first+1] != limit || filed[first+2] != 10 {
-		t.Fatalf("filed %v from minute %d on", filed, first)
+	old := w.create("old", minutes(10))
+	for i := range limit - 1 {
+		w.raw(fmt.Sprintf("due/%08d/%d", first, i), "")
 	}
-	// A key in a later minute stays there.
-	w.counting.Reset()
-	spilled := w.key(fmt.Sprintf("k%05d", 2*limit))
-	if next := w.commit(spilled, minutes(10)); next.DueMinute != first+2 || w.counting.Total() != (storetest.Counts{Put: 1}) {
-		t.Errorf("a spilled key moved from %d to %d for %v", spilled.DueMinute, next.DueMinute, w.counting.Total())
-	}
-	// A new process counts the keys in each minute with one List.
 	w.restart()
+	w.commit(old, time.Time{}) // leaves one place
 	w.counting.Reset()
-	if k := w.create("new", minutes(10)); k.DueMinute != first+2 {
-		t.Errorf("after a restart filed at %d, want %d", k.DueMinute, first+2)
-	}
-	if got := w.counting.Total().List; got != 3 {
-		t.Errorf("counting took %d lists", got)
+	last, spilled := w.create("last", minutes(10)), w.create("spilled", minutes(10))
+	if lists := w.counting.Total().List; last.DueMinute != first || !slices.Equal(w.dueIn(first+1), []string{"spilled"}) || lists != 1 {
+		t.Fatalf("filed at %d and %d with %d lists, want %d, the next, and one", last.DueMinute, spilled.DueMinute, lists, first)
 	}
 	w.counting.Reset()
-	w.create("another", minutes(10))
-	if got := w.counting.Total().List; got != 0 {
-		t.Errorf("counting again took %d lists", got)
-	}
-	w.clock.Advance(12 * time.Minute)
-	if got := len(w.tick()); got != 2*limit+12 {
-		t.Errorf("%d keys came up, want %d", got, 2*limit+12)
+	w.commit(spilled, minutes(10))
+	w.expectCost("staying in the later minute", storetest.Counts{Put: 1})
+	w.commit(last, time.Time{})
+	if k := w.commit(spilled, minutes(10)); k.DueMinute != first {
+		t.Errorf("filed at %d, though there is room at %d", k.DueMinute, first)
 	}
 }
 
@@ -203,7 +186,7 @@ func TestAFullMinuteSpills(t *testing.T) {
 func TestAMarkerPerHour(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	for i, m := range []int{1, 2, 59, 60, 130} {
+	for i, m := range []int{1, 2, 59, 60, 120} {
 		w.create(fmt.Sprint(i), minutes(m))
 	}
 	hour := start.Unix() / 3600
@@ -217,14 +200,24 @@ func TestAMarkerPerHour(t *testing.T) {
 		w.tick()
 	}
 	w.clock.Advance(10 * time.Hour)
-	w.dueMinutes()
+	due := w.dueMinutes()
 	must(t, w.store.RemoveMarkers(t.Context()))
-	if got := w.memory.Paths("dueh/"); !slices.Equal(got, want[2:]) && !slices.Equal(got, want[1:]) {
-		t.Errorf("markers of what was not worked off are %q", got)
+	if got := w.memory.Paths("dueh/"); !slices.Equal(got, want[2:]) || !slices.Equal(due, []int64{minuteOf(minutes(120))}) {
+		t.Errorf("not worked off are the minutes %v, with the markers %q", due, got)
 	}
 	w.tick()
 	if got := w.memory.Paths("dueh/"); len(got) != 0 {
 		t.Errorf("markers are left: %q", got)
+	}
+	for closed, markers := range map[time.Duration]int{58 * time.Minute: 1, 59 * time.Minute: 0} {
+		w := newWorld(t)
+		w.create("a", minutes(1))
+		w.clock.Advance(closed)
+		w.tick()
+		w.clock.Advance(2 * time.Minute)
+		if err := w.store.RemoveMarkers(t.Context()); err != nil || len(w.memory.Paths("dueh/")) != markers {
+			t.Errorf("with %s of the hour closed, want %d markers: %v", closed, markers, err)
+		}
 	}
 }
 
@@ -301,10 +294,7 @@ func TestAnEntryWrittenWhileItsMinuteIsClosed(t *testing.T) {
 				}
 			}
 			w.clock.Advance(60 * time.Minute)
-			due, err := w.store.DueMinutes(t.Context())
-			if err != nil || len(due) != 1 {
-				t.Fatalf("DueMinutes = %v, %v", due, err)
-			}
+			due := w.dueMinutes()
 			land("before the list")
 			found := w.dueIn(due[0])
 			land("after the list")
@@ -317,8 +307,8 @@ func TestAnEntryWrittenWhileItsMinuteIsClosed(t *testing.T) {
 			if !slices.Contains(found, "slow") {
 				t.Errorf("the entry was not found: %q", found)
 			}
-			if w.key("slow") == nil {
-				t.Error("the key was not stored")
+			if k := w.key("slow"); k == nil || !slices.Equal(due, []int64{k.DueMinute}) {
+				t.Errorf("due are the minutes %v, and stored is %+v", due, k)
 			}
 		})
 	}
@@ -386,11 +376,7 @@ func TestLostFiling(t *testing.T) {
 	w := newWorld(t)
 	k := w.create("a", minutes(10))
 	lost := func() bool { return w.store.LostFromDueIndex(k.DueMinute) }
-	w.clock.Advance(9 * time.Minute)
-	if lost() {
-		t.Error("lost before its minute")
-	}
-	w.clock.Advance(10 * time.Minute)
+	w.clock.Advance(19 * time.Minute)
 	if lost() {
 		t.Error("lost, though the tick was only late")
 	}
@@ -404,6 +390,12 @@ func TestLostFiling(t *testing.T) {
 	}
 	if w.store.LostFromDueIndex(0) || w.store.LostFromDueIndex(minuteOf(w.clock.Now())+5) {
 		t.Error("what is not filed, or later, is lost")
+	}
+	for m := range 7 {
+		if got := w.store.LostFromDueIndex(minuteOf(minutes(19))); got != (m > 5) {
+			t.Errorf("%d minutes after the last tick, lost from its minute = %v", m, got)
+		}
+		w.clock.Advance(time.Minute)
 	}
 	w.clock.Advance(3 * time.Hour)
 	w.tick()
@@ -491,8 +483,9 @@ func TestFilingFollowsTheClockBack(t *testing.T) {
 func TestAKeyFiledForLongAfterItIsDueIsReported(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	w.create("far", minutes(365*24*60))
-	w.create("near", minutes(60))
+	const tomorrow = 24*60 + 1 // a day after the next minute
+	w.create("far", minutes(tomorrow+1))
+	w.create("near", minutes(tomorrow))
 	w.open(func(o *store.Options) {
 		o.Reindex = worker.NewQueue[string](worker.New("refile", hclog.NewNullLogger()), 9)
 	})
@@ -504,9 +497,9 @@ func TestAKeyFiledForLongAfterItIsDueIsReported(t *testing.T) {
 	if id := <-w.store.Reindex.Items(); id != "far" {
 		t.Errorf("%q is to be filed again", id)
 	}
-	if !w.store.IndexedTooLate(far.DueMinute, minutes(24*60)) || w.store.IndexedTooLate(far.DueMinute, minutes(365*24*60)) ||
+	if !w.store.IndexedTooLate(far.DueMinute, minutes(tomorrow-120)) || w.store.IndexedTooLate(far.DueMinute, minutes(tomorrow-119)) ||
 		w.store.IndexedTooLate(far.DueMinute, time.Time{}) {
-		t.Error("the key is misfiled if it is due tomorrow, and only then")
+		t.Error("the key is misfiled if it is due more than two hours earlier, and only then")
 	}
 }
 
@@ -568,13 +561,12 @@ func TestACachedKeyIsCheckedForItsPlaceInTheIndex(t *testing.T) {
 				w.counting.Reset()
 				use(w, "near")
 				use(w, "far")
+				ids := reported()
 				use(w, "far")
-				if ids := reported(); !slices.Equal(ids, []string{"far"}) {
+				if ids = append(ids, reported()...); !slices.Equal(ids, []string{"far"}) {
 					t.Errorf("%q are reported, want far once", ids)
 				}
-				if n := w.counting.Total(); n.All() != 0 {
-					t.Errorf("that costs %s", n)
-				}
+				w.expectCost("that", storetest.Counts{})
 			})
 		}
 	}

@@ -389,11 +389,8 @@ func TestATombstoneRemembersWhatLeaked(t *testing.T) {
 	if tomb.Cleanup != nil || tomb.DueMinute != 0 {
 		t.Errorf("the tombstone is not finished: %+v, filed at %d", tomb.Cleanup, tomb.DueMinute)
 	}
-	if k, err := w.store.KeyByName(t.Context(), "name-a"); k != nil || err != nil {
-		t.Errorf("its name is still taken: %v, %v", k, err)
-	}
-	if ids := w.memory.Paths("member/"); len(ids) != 0 {
-		t.Errorf("it is still a member: %q", ids)
+	if left := append(w.memory.Paths("name/"), w.memory.Paths("member/")...); len(left) != 0 {
+		t.Errorf("it still has a name or a role: %q", left)
 	}
 }
 
@@ -472,7 +469,7 @@ func TestAPrunedImportIsForgotten(t *testing.T) {
 func TestStaleIndexEntriesCountForNothing(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	k := w.create("a", minutes(5))
+	w.create("a", minutes(5))
 	w.raw("name/other", `{"key_id":"a"}`)
 	w.raw("name/gone", `{"key_id":"nobody"}`)
 	for _, name := range []string{"other", "gone", "never"} {
@@ -486,8 +483,9 @@ func TestStaleIndexEntriesCountForNothing(t *testing.T) {
 	if got := w.byImport("imported-0123456789"); got != nil {
 		t.Errorf("KeyByImport = %v", got)
 	}
-	if k.ID != "a" {
-		t.Error("the key changed")
+	w.raw("rollover/gone", "{}")
+	if err := w.store.DropRollover(t.Context(), "gone"); err != nil || w.stored("rollover/gone") != "" {
+		t.Errorf("the rollover of no key stays: %v", err)
 	}
 }
 
@@ -522,5 +520,14 @@ func TestMembersAreFoundByShard(t *testing.T) {
 	names, err := w.store.Names(t.Context())
 	if err != nil || len(names) != 400 {
 		t.Errorf("Names gave %d, %v", len(names), err)
+	}
+	// Storage is asked which shards have keys only if they have fewer than two on average.
+	for i, lists := range []int{2, 3, 3, 2} {
+		w.raw(fmt.Sprintf("member/few/%02x/%d", store.Shards-2+i/2, i), "{}")
+		w.counting.Reset()
+		for _, err := range w.store.Members(t.Context(), "few", store.Shards-2) {
+			must(t, err)
+		}
+		w.expectCost(fmt.Sprint(i+1, " keys in the last two shards"), storetest.Counts{List: lists})
 	}
 }

@@ -65,13 +65,13 @@ func TestAFailedWriteThatLandsLaterIsSeen(t *testing.T) {
 			if kind.seen(w) {
 				t.Fatal("the write took effect already")
 			}
-			w.clock.Advance(59 * time.Second)
+			w.clock.Advance(time.Minute - time.Nanosecond)
 			kind.seen(w) // nor does a later read, as long as the write may still take effect
 			must(t, w.faulty.Release())
 			if !kind.seen(w) {
 				t.Fatal("after the write arrived, what was there before is still answered")
 			}
-			w.clock.Advance(2 * time.Second)
+			w.clock.Advance(time.Nanosecond)
 			kind.seen(w)
 			w.counting.Reset()
 			if !kind.seen(w) || name != "deleted role" && w.counting.Total().All() != 0 {
@@ -94,9 +94,8 @@ func TestASuccessfulWriteEndsTheDoubt(t *testing.T) {
 	w.faulty.Heal()
 	w.commit(k, time.Time{})
 	w.counting.Reset()
-	if _, err := w.store.Key(t.Context(), "k"); err != nil || w.counting.Total().All() != 0 {
-		t.Errorf("a read after the next write costs %s: %v", w.counting.Total(), err)
-	}
+	w.key("k")
+	w.expectCost("a read after the next write", storetest.Counts{})
 }
 
 // TestACallerWhoLeavesDoesNotCutItsWrites checks that all writes of a change are made, even

@@ -179,25 +179,27 @@ func TestNobodyWaitsWhileTheMountsEntryIsRead(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	reads := 0
-	w.faulty.Before(func(op storetest.Op) {
+	w.faulty.After(func(op storetest.Op) {
 		if op.Path != "mount/state" || op.Kind != storetest.Get {
 			return
 		}
 		if w.store.LendMarks() != nil { // as each poll does
 			t.Error("marks are lent while it is unknown whether there are imports")
 		}
-		if reads++; reads == 1 {
+		if reads++; reads <= 2 {
 			w.store.Invalidate("mount/state")
+		}
+		if reads == 2 {
+			must(t, w.store.FlagHooks(t.Context())) // a write of this node, which makes the third read
 		}
 	})
 	w.store.Invalidate("mount/state")
 	for range 3 {
-		if _, err := w.store.HasImports(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		_, err := w.store.HasImports(t.Context())
+		must(t, err)
 	}
-	if reads != 2 {
-		t.Errorf("the entry was read %d times after two writes", reads)
+	if reads != 3 || !w.store.HasHooks() {
+		t.Errorf("the entry was read %d times after three writes, and HasHooks = %v", reads, w.store.HasHooks())
 	}
 }
 

@@ -229,9 +229,7 @@ func TestWritesOfEachOperation(t *testing.T) {
 			t.Fatalf("KeyByName = %v, %v", got, err)
 		}
 	}
-	if got := w.counting.Total(); got.All() != 1 {
-		t.Errorf("cached reads took %v: %v", got, w.counting.Ops())
-	}
+	w.expectCost("cached reads", storetest.Counts{Get: 1})
 }
 
 func TestImportsTakeAtMostSixWritesOnceThereWasOne(t *testing.T) {
@@ -261,6 +259,9 @@ func TestRolesAndConfigAreReadOnce(t *testing.T) {
 		}
 	}
 	w.expectCost("reads", storetest.Counts{Get: 2})
+	if got := w.store.CacheUse(); !slices.Contains(got, store.CacheUse{Cache: "roles", Hits: 2, Misses: 1}) {
+		t.Errorf("CacheUse = %v", got)
+	}
 	must(t, w.store.DeleteRole(t.Context(), "r"))
 	if got := w.role(); got != nil {
 		t.Errorf("a deleted role is still there: %v", got)
@@ -277,5 +278,23 @@ func TestFailedChangeOfConfigWritesNothing(t *testing.T) {
 	}
 	if c, err := w.store.Config(t.Context()); err != nil || c.LeakRate != 60 {
 		t.Errorf("Config = %v, %v", c, err)
+	}
+}
+
+// TestASlowRotationKeepsItsOverlap also checks that only a rotated key gets a summary without a list.
+func TestASlowRotationKeepsItsOverlap(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	k := w.create("a", minutes(5))
+	if got, err := w.store.Summary(t.Context(), "a"); err != nil || got != k {
+		t.Errorf("a new key has a summary of its own: %v", err)
+	}
+	next := k.Clone()
+	next.Recorded = start
+	next.Versions = []keyring.Version{{Number: 1, State: keyring.StateRetiring, AcceptedUntil: minutes(5)}, {Number: 2, State: keyring.StateActive}}
+	w.clock.Advance(time.Minute)
+	must(t, w.store.CommitKey(t.Context(), k, next, minutes(5)))
+	if got, err := w.store.Summary(t.Context(), "a"); err != nil || got == next || !got.Versions[0].AcceptedUntil.Equal(minutes(6)) {
+		t.Errorf("Summary = %+v, %v; want a copy, with an overlap until minute 6", got, err)
 	}
 }
