@@ -112,7 +112,7 @@ func TestALeakKeepsWhatItSaid(t *testing.T) {
 	f.wantStates(3*time.Hour, "retired retiring active") // version 3 was to end all others
 
 	f = named(t, policy())
-	f.must(f.rotate(time.Hour, keyring.RotateOptions{Overlap: 4 * time.Hour, OverlapScopes: []string{"orders:read"}}))
+	f.must(f.rotate(time.Hour, keyring.RotateOptions{Overlap: 4 * time.Hour, OverlapScopes: []string{"orders:read", "users:read"}}))
 	f.k, _ = f.k.EndLeaked(at(2*time.Hour), f.p, keyring.Leak{Incident: "i.1", Versions: []int{1}, Overlap: time.Hour, Scopes: []string{"orders:*"}})
 	if v, _ := f.k.Version(1); fmt.Sprint(v.OverlapScopes) != "[orders:read]" {
 		t.Errorf("a version that leaked may do more than before: %v", v.OverlapScopes)

@@ -31,13 +31,13 @@ func TestStoredMovesWhatTheChangeHasMoved(t *testing.T) {
 		ends, until   int
 		moved         bool
 	}{
-		"a rotation":                        {active, version(10, 10, 0), 5 * minute, 15, 15, true},
+		"a rotation":                        {active, version(10, 10, 0), 60 * minute, 70, 70, true},
 		"stored at once":                    {active, version(10, 10, 0), 900 * time.Millisecond, 10, 10, false},
 		"the clock leapt":                   {active, version(10, 10, 0), 61 * minute, 10, 10, false},
 		"it waits for drain":                {active, version(10, 60, 0), 5 * minute, 15, 65, true},
 		"its age ends it":                   {active, version(10, 10, 10), 5 * minute, 10, 10, false},
 		"its age ends it later":             {active, version(10, 12, 12), 5 * minute, 12, 12, true},
-		"another change":                    {version(10, 10, 0), version(10, 10, 0), 5 * minute, 10, 10, false},
+		"another change":                    {version(10, 60, 0), version(10, 60, 0), 5 * minute, 10, 60, false},
 		"an extension":                      {version(10, 10, 0), version(20, 20, 0), 5 * minute, 25, 25, true},
 		"an extension within the wait":      {version(10, 60, 0), version(20, 60, 0), 5 * minute, 25, 60, true},
 		"an extension to the end of a wait": {version(10, 60, 0), version(60, 60, 0), 5 * minute, 60, 60, false},
