@@ -90,7 +90,7 @@ func locate(day, code string) location {
 // have the form of a code.
 func parse(text string) (location, bool) {
 	rest, ok := strings.CutPrefix(text, codePrefix)
-	if !ok || len(rest) < 6 || len(rest) > 64 {
+	if !ok || len(rest) > 64 {
 		return location{}, false
 	}
 	day, bits, ok := strings.Cut(rest, "_")

@@ -72,10 +72,7 @@ func New(stored, ends store.Folder, c clock.Clock, rand io.Reader) *Codes {
 // lock locks the entry of a code and returns the function that unlocks it. Of the digest,
 // the part that is the entry's id is enough. Several entries share a lock.
 func (c *Codes) lock(loc location) func() {
-	n, err := strconv.ParseUint(loc.digest[:2], 16, 8)
-	if err != nil {
-		n = 0
-	}
+	n, _ := strconv.ParseUint(loc.digest[:2], 16, 8) // 0 if it is not hex
 	m := &c.locks[n%lockCount]
 	m.Lock()
 	return m.Unlock

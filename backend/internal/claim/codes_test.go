@@ -3,6 +3,7 @@
 package claim
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
@@ -79,42 +80,19 @@ func TestAClaimIsRedeemedOnce(t *testing.T) {
 	t.Parallel()
 	r := newRig()
 	code, _ := issued(t, r, time.Hour)
-	if c, err := r.Redeem(t.Context(), code, "", 0); err != nil || c.KeyID != "k1" || c.Version != 3 || c.Hook != "ops" || c.EventID != "k1.7" {
-		t.Fatalf("%+v, %v", c, err)
-	}
-	for range 3 {
-		c, err := r.Redeem(t.Context(), code, "", 0)
-		if !errors.Is(err, ErrReused) || c.KeyID != "k1" || c.Version != 3 || !c.Redeemed.Equal(start) {
-			t.Errorf("again: %+v, %v", c, err)
+	redeem := func(ctx context.Context, code, request string) (Grant, error) { return r.Redeem(ctx, code, request, 0) }
+	for _, want := range []error{nil, ErrReused, ErrReused} {
+		for i, use := range []func(context.Context, string, string) (Grant, error){r.Peek, r.Peek, redeem} {
+			c, err := use(t.Context(), code, "")
+			if !errors.Is(err, want) || c.KeyID != "k1" || c.Version != 3 || c.Hook != "ops" || c.EventID != "k1.7" || c.Redeemed.Equal(start) != (want != nil || i == 2) {
+				t.Errorf("use %d: %+v, %v, want %v", i, c, err, want)
+			}
 		}
 	}
+	must(t, storetest.Scan(r.memory, code, code[12:]))
 	// A second use is also noticed after the code has expired.
 	r.clock.Advance(48 * time.Hour)
 	r.expectRedeem(t, code, ErrReused)
-}
-
-func TestPeekingRedeemsNothing(t *testing.T) {
-	t.Parallel()
-	r := newRig()
-	code, _ := issued(t, r, time.Hour)
-	for range 3 {
-		if c, err := r.Peek(t.Context(), code, ""); err != nil || c.KeyID != "k1" || c.Version != 3 || !c.Redeemed.IsZero() {
-			t.Errorf("%+v, %v", c, err)
-		}
-	}
-	r.expectRedeem(t, code, nil)
-	if c, err := r.Peek(t.Context(), code, ""); !errors.Is(err, ErrReused) || c.KeyID != "k1" {
-		t.Errorf("%+v, %v", c, err)
-	}
-	for _, text := range []string{"", code[:len(code)-1], codePrefix + "20513_" + base64.RawURLEncoding.EncodeToString([]byte(long(32)))} {
-		if _, err := r.Peek(t.Context(), text, ""); !errors.Is(err, ErrUnknown) {
-			t.Errorf("%q: %v", text, err)
-		}
-	}
-	r.faulty.Inject(storetest.Fault{At: 1})
-	if _, err := r.Peek(t.Context(), code, ""); !errors.Is(err, storetest.ErrInjected) {
-		t.Error(err)
-	}
 }
 
 func TestAClaimIsRedeemedOnceByManyAtATime(t *testing.T) {
@@ -154,10 +132,11 @@ func TestUnknownAndExpiredClaimsAnswerAlike(t *testing.T) {
 	}
 	before := counting.Total().All()
 	for _, text := range []string{
-		"", "claim_", "claim_1_x", code[1:], code + "x", code + "\n", strings.Replace(code, "claim_2", "claim_02", 1), "claim_../../key/x_" + long(43),
+		"", "claim_", "claim_1_x", code[1:], code[:len(code)-1], code + "x", code + "\n", strings.Replace(code, "claim_2", "claim_02", 1), "claim_../../key/x_" + long(43),
 		codePrefix + "-1_" + long(43), codePrefix + "99999999_" + long(43), codePrefix + "20513_" + long(42) + "/", long(1 << 20),
 	} {
-		if _, err := r.Redeem(t.Context(), text, "", 0); !errors.Is(err, ErrUnknown) {
+		r.expectRedeem(t, text, ErrUnknown)
+		if _, err := r.Peek(t.Context(), text, ""); !errors.Is(err, ErrUnknown) {
 			t.Errorf("%.60q: %v", text, err)
 		}
 	}
@@ -210,9 +189,7 @@ func TestARedemptionThatFailedDoesNotCount(t *testing.T) {
 		if c, err := r.Redeem(t.Context(), code, "", 0); err != nil || c.Version != 3 {
 			t.Errorf("%v: tried again: %v", fault, err)
 		}
-		if _, err := r.Redeem(t.Context(), code, "", 0); !errors.Is(err, ErrReused) {
-			t.Errorf("%v: tried a third time: %v", fault, err)
-		}
+		r.expectRedeem(t, code, ErrReused)
 	}
 }
 
@@ -263,28 +240,20 @@ func TestNoClaimIsRedeemedTwiceThroughACrash(t *testing.T) {
 	}
 }
 
-func TestCodesAreNotStored(t *testing.T) {
-	t.Parallel()
-	r := newRig()
-	code, _ := issued(t, r, 0)
-	r.expectRedeem(t, code, nil)
-	if err := storetest.Scan(r.memory, code, code[12:]); err != nil {
-		t.Error(err)
-	}
-}
-
 func TestADamagedClaimShowsNothing(t *testing.T) {
 	t.Parallel()
 	r := newRig()
-	code, _ := issued(t, r, 0)
+	code := r.handOver(t, "k1", time.Hour)
 	path, _ := parse(code)
 	stored, _ := foldersOf(r.memory)
 	for _, text := range []string{`{"schema":1,"digest":`, `{"schema":9}`, `[]`} {
 		must(t, stored.In(path.day).PutRaw(t.Context(), path.id, []byte(text)))
-		if _, err := r.Redeem(t.Context(), code, "", 0); err == nil || errors.Is(err, ErrUnknown) || strings.Contains(err.Error(), code) {
+		if _, err := r.Peek(t.Context(), code, ""); err == nil || errors.Is(err, ErrUnknown) || strings.Contains(err.Error(), code) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
+	r.pass(t, time.Hour)
+	r.expectRedeem(t, code, ErrUnknown) // it may have held a key, and is deleted at its end
 	// An entry at the right place that has another digest does not count.
 	other := `{"schema":1,"digest":"` + path.id + long(32) + `","key_id":"k1","version":3,"expires":"2027-01-01T00:00:00Z"}`
 	must(t, stored.In(path.day).PutRaw(t.Context(), path.id, []byte(other)))

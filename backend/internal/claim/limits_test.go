@@ -21,9 +21,7 @@ func (r *rig) pass(t *testing.T, d time.Duration) {
 	for left := time.Duration(40); left > 0; left-- {
 		r.clock.Advance(d / left)
 		d -= d / left
-		if err := r.Tick(t.Context(), nil); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Tick(t.Context(), nil))
 	}
 }
 
@@ -48,9 +46,7 @@ func TestADeliveredCodeHasHalfOfItsLifeLeft(t *testing.T) {
 				t.Errorf("overlap %s, after %s: just before its end: %+v, %v", overlap, wait, g, err)
 			}
 			r.clock.Advance(time.Millisecond)
-			if _, err := late.Redeem(t.Context(), code, "", 0); !errors.Is(err, ErrUnknown) {
-				t.Errorf("overlap %s, after %s: at its end: %v", overlap, wait, err)
-			}
+			late.expectRedeem(t, code, ErrUnknown)
 			r.issue(t, d)
 			if _, err := r.Redeem(t.Context(), code, "", 0); !errors.Is(err, ErrReused) || len(r.holds(t)) > 0 {
 				t.Errorf("overlap %s, after %s: a redeemed code came to life: %v", overlap, wait, err)

@@ -60,6 +60,9 @@ func TestARedemptionDuringATickIsToldByTheNext(t *testing.T) {
 	}
 	first, _ := issued(t, r, 0)
 	second, _ := r.issue(t, delivery("k2", 1, Offer{Version: 1}))
+	recorded, _ := r.issue(t, delivery("k3", 1, Offer{Version: 1}))
+	_, err := r.Redeem(t.Context(), recorded, "of Vault", 0)
+	must(t, errors.Join(err, r.Recorded(t.Context(), recorded))) // it leaves nothing to do
 	r.expectRedeem(t, first, nil)
 	during := false
 	r.faulty.After(func(op storetest.Op) {
@@ -102,6 +105,7 @@ func TestOldClaimsAreForgotten(t *testing.T) {
 	}
 	counting := storetest.NewCounting(r.memory)
 	r.stored, r.ends = foldersOf(counting)
+	r.clock.Advance(removeOldEvery - time.Millisecond)
 	sweep()
 	if n := counting.Total().All(); n != 0 {
 		t.Errorf("the second sweep of a day costs %d operations", n)
@@ -162,6 +166,12 @@ func TestAClaimThatStorageDoesNotGiveHoldsNoOtherUp(t *testing.T) {
 	bad := r.memory.Paths("claim/")[0]
 	r.handOver(t, "k2", time.Hour)
 	r.handOver(t, "k3", 2*time.Hour)
+	r.faulty.Inject(storetest.Fault{At: 1, Rest: true, WritesOnly: true})
+	r.clock.Advance(time.Hour)
+	if err := r.Tick(t.Context(), nil); !strings.HasSuffix(fmt.Sprint(err), "(and 1 more)") {
+		t.Errorf("two failures: %v", err)
+	}
+	r.faulty.Heal()
 	r.faulty.Inject(storetest.Fault{At: 1, Rest: true, Only: func(op storetest.Op) bool { return op.Kind == storetest.Get && op.Path == bad }})
 	r.clock.Advance(3 * time.Hour)
 	for range 2 {
@@ -176,12 +186,12 @@ func TestAClaimThatStorageDoesNotGiveHoldsNoOtherUp(t *testing.T) {
 	if err := r.Tick(t.Context(), nil); !errors.Is(err, storetest.ErrInjected) {
 		t.Errorf("%v", err)
 	}
+	r.faulty.Heal()
+	r.pass(t, removeOldAgain-time.Millisecond)
 	if left := r.memory.Paths("claim/"); len(left) != 1 {
 		t.Errorf("left of old: %v", left)
 	}
-	r.faulty.Heal()
-	r.clock.Advance(removeOldAgain)
-	must(t, r.Tick(t.Context(), nil))
+	r.pass(t, time.Millisecond)
 	if left := append(r.memory.Paths("claim/"), r.memory.Paths("claimend/")...); len(left) != 0 {
 		t.Errorf("left in the end: %v", left)
 	}

@@ -68,10 +68,7 @@ func (kp *Keeper) advance(ctx context.Context, before *keyring.Key, onlyIfDue bo
 	if err != nil {
 		return false, err
 	}
-	k := before
-	if len(before.Unqueued) > 0 {
-		k, err = kp.copyEvents(ctx, before)
-	}
+	k, err := kp.copyEvents(ctx, before)
 	if ctx.Err() != nil {
 		return false, ctx.Err()
 	}

@@ -402,9 +402,7 @@ func TestALeasedKeyIsForgottenADayAfterItsEnd(t *testing.T) {
 	if w.key(id) != nil {
 		t.Error("not forgotten a day after its expiry")
 	}
-	if err := w.keeper.EndLease(t.Context(), id, 1); err != nil {
-		t.Errorf("ending what is gone: %v", err)
-	}
+	must(t, w.keeper.EndLease(t.Context(), id, 1)) // what is gone
 	w.run(2*time.Hour, nil)
 	if left := append(append(w.memory.Paths("key/"), w.memory.Paths("member/")...), w.memory.Paths("due/")...); len(left) != 0 {
 		t.Errorf("left are %q", left)
@@ -426,6 +424,9 @@ func TestAJobRotatesEachKeyOnce(t *testing.T) {
 		t.Errorf("another job: %v, %v", changed, err)
 	}
 	w.expectLatest(id, 3)
+	if k, err := w.keeper.EndLeaked(t.Context(), id, keyring.Leak{Incident: "other", Versions: []int{9}}, true, byTest()); err != nil || len(k.Jobs) != 2 {
+		t.Errorf("an incident about no version of the key: %+v, %v", k, err)
+	}
 	leased := w.create(lifecycle.Spec{Lease: &keyring.Lease{}, ExpireTime: start.Add(time.Hour)}).Key.ID
 	if changed, _, err := w.keeper.RotateForJob(t.Context(), leased, "job-2", byTest(), lifecycle.RotateOverrides{}); err != nil || changed {
 		t.Errorf("a leased key: %v, %v", changed, err)
@@ -597,14 +598,73 @@ func TestRefileBringsBackWhatIsFiledTooLate(t *testing.T) {
 	must(t, w.keeper.Store.CommitKey(t.Context(), w.key(id), w.key(id).Clone(), start.Add(365*24*time.Hour)))
 	w.crash()
 	for range 2 {
+		w.counting.Reset()
 		if err := w.keeper.Reindex(t.Context(), id); err != nil || w.key(id).DueMinute != right {
 			t.Fatalf("the key is filed %d minutes late: %v", w.key(id).DueMinute-right, err)
 		}
-		w.counting.Reset()
 	}
 	if n := w.counting.Total().Writes(); n != 0 {
 		t.Errorf("a key that is filed as it is due costs %d writes", n)
 	}
 	w.run(25*time.Hour, func() {})
 	w.expectLatest(id, 2)
+}
+
+// TestAKeyThatARestoreHasLost exports a key that was made at minute 30. The mount may have another one, an older or a newer.
+func TestAKeyThatARestoreHasLost(t *testing.T) {
+	t.Parallel()
+	noOverlap := func(w *world) string {
+		w.role("r", func(r *role.Role) { r.OverlapPeriod = 0 })
+		return ""
+	}
+	for name, c := range map[string]struct {
+		lost, other     func(*world) string
+		at              time.Duration // when the other is made
+		leaks, giveBack bool
+		want            string // what is taken and missing, the problem, and each key with its Imported
+	}{
+		"a lease":        {lost: leased, giveBack: true, want: "[] [][1 active false]"},
+		"no overlap":     {lost: fresh, other: noOverlap, giveBack: true, want: "[] [][1 active false]"}, // a rotation would end it
+		"an older name":  {lost: fresh, other: fresh, want: "[the former key of this name is deleted] [1][]"},
+		"a newer name":   {lost: fresh, other: fresh, at: time.Hour, giveBack: true, want: "[] [1]another key of this name was created since the restore[1 active false]"},
+		"a leak":         {lost: imported, leaks: true, want: "[its API key is known as leaked again] [2][1 compromised true]"},
+		"imported again": {lost: imported, other: imported, at: time.Hour, leaks: true, want: `[its leaked API key ends in key "client"] [2]another key of this name was created since the restore[1 compromised true]`},
+	} {
+		was, w := newWorld(t), newWorld(t)
+		was.keeper.Rand = newRepeatable(2)
+		was.clock.Advance(30 * time.Minute)
+		id := c.lost(was)
+		if c.leaks {
+			was.revoke(id, keyring.RevokeOptions{Version: 1, Compromised: true}, true)
+		}
+		w.clock.Advance(c.at)
+		if c.other != nil {
+			c.other(w)
+		}
+		w.clock.Advance(40 * time.Minute)
+		done, err := w.keeper.CatchUp(t.Context(), lifecycle.CatchUp{Export: was.key(id).Exported(), GiveBack: c.giveBack})
+		var keys []string
+		for _, id := range w.ids() {
+			keys = append(keys, fmt.Sprint(w.states(id), " ", w.key(id).Imported))
+		}
+		if got := fmt.Sprint(done.Taken, done.Missing, done.Problem, keys); got != c.want || err != nil {
+			t.Errorf("%s: %s, %v, want %s", name, got, err, c.want)
+		}
+	}
+}
+
+// TestARepeatedRequestMakesNoSecondKey checks a key without a name. If its token was only in the lost answer, it gets a new one.
+func TestARepeatedRequestMakesNoSecondKey(t *testing.T) {
+	t.Parallel()
+	for _, kept := range []bool{true, false} {
+		w, cause := newWorld(t), keyring.Cause{Request: "of Vault"}
+		w.role("r", func(r *role.Role) { r.Retrievable = kept })
+		first, err := w.keeper.Create(t.Context(), lifecycle.Spec{Role: "r"}, cause)
+		must(t, err)
+		again, err := w.keeper.Create(t.Context(), lifecycle.Spec{Role: "r"}, cause)
+		must(t, err)
+		if len(w.ids()) != 1 || (again.Token == first.Token) != kept || w.verify(again.Token) != record.CodeValid {
+			t.Errorf("retrievable=%t: %d keys, the same token: %t", kept, len(w.ids()), again.Token == first.Token)
+		}
+	}
 }

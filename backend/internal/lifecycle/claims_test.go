@@ -127,28 +127,6 @@ func TestARotationWaitsWhereStorageDoesNotTellWhoCouldClaim(t *testing.T) {
 	w.expectStates(id, "1 retired, 2 retiring, 3 active")
 }
 
-// TestAPromotionWaitsToo checks that a pending version does not become active while nobody
-// can claim it any more.
-func TestAPromotionWaitsToo(t *testing.T) {
-	t.Parallel()
-	w, o, id := unread(t, func(r *role.Role) { r.ActivationDelay = 2 * time.Hour })
-	w.run(25*time.Hour, nil)
-	w.expectStates(id, "1 active, 2 pending")
-	o.nobody = "the webhook is gone"
-	w.run(6*time.Hour, nil)
-	w.expectStates(id, "1 active, 2 pending")
-	w.expectEvents(id, keyring.EventRotationBlocked, 1)
-	if len(o.offered[2]) != 0 {
-		t.Error("it was offered before its time")
-	}
-	o.nobody = ""
-	w.run(65*time.Minute, nil)
-	w.expectStates(id, "1 retiring, 2 active")
-	w.handed(o, id, 2)
-	w.run(30*time.Minute, nil)
-	w.expectStates(id, "1 retiring, 2 active") // and there is no additional rotation
-}
-
 // TestAVersionThatNobodyCouldClaimIsReplaced checks what happens if a version became active
 // because the former one had ended, and nobody could claim it. Once somebody can, the next
 // rotation does not wait for its schedule.
@@ -271,21 +249,33 @@ func TestARetrievableRoleAsksNobody(t *testing.T) {
 	}
 }
 
-// TestAPromotionWaitsAMinuteWhereStorageDoesNotTellWhoCouldClaim checks the same for a
-// promotion, which is not reported as blocked.
+// TestAPromotionWaitsAMinuteWhereStorageDoesNotTellWhoCouldClaim checks that a pending version does not become
+// active while nobody can claim it, or that is unknown. Only the former is reported as blocked, and waits an hour.
 func TestAPromotionWaitsAMinuteWhereStorageDoesNotTellWhoCouldClaim(t *testing.T) {
 	t.Parallel()
-	w, o, id := unread(t, func(r *role.Role) { r.ActivationDelay = 2 * time.Hour })
-	w.run(25*time.Hour, nil)
-	o.unsure = errors.New("storage is down")
-	w.run(70*time.Minute, nil)
-	w.expectStates(id, "1 active, 2 pending")
-	if k := w.key(id); events(k, keyring.EventRotationBlocked) != 0 || k.Blocked != "" {
-		t.Errorf("it is told as blocked: %q", k.Blocked)
+	for why, c := range map[string]struct {
+		outbox outbox
+		events int
+		wait   time.Duration
+	}{
+		"webhooks cannot be read": {outbox{unsure: errors.New("storage is down")}, 0, 3 * time.Minute},
+		"the webhook is gone":     {outbox{nobody: "the webhook is gone"}, 1, 65 * time.Minute},
+	} {
+		w, o, id := unread(t, func(r *role.Role) { r.ActivationDelay = 2 * time.Hour })
+		w.run(25*time.Hour, nil)
+		*o = c.outbox
+		w.run(4*time.Hour, nil)
+		w.expectStates(id, "1 active, 2 pending")
+		w.expectEvents(id, keyring.EventRotationBlocked, c.events)
+		if got := w.keeper.Unclaimable(t.Context(), w.key(id)); got != why || (w.key(id).Blocked == "") != (c.events == 0) || len(o.offered[2]) != 0 {
+			t.Errorf("%s: unclaimable for %q, blocked by %q, %d bytes offered", why, got, w.key(id).Blocked, len(o.offered[2]))
+		}
+		*o = outbox{}
+		w.run(c.wait, nil)
+		w.handed(o, id, 2)
+		w.run(30*time.Minute, nil)
+		w.expectStates(id, "1 retiring, 2 active") // and there is no additional rotation
 	}
-	o.unsure = nil
-	w.run(3*time.Minute, nil)
-	w.expectStates(id, "1 retiring, 2 active")
 }
 
 // TestNothingBlocksWhatIsNotThere checks that a key no longer has a reason for being

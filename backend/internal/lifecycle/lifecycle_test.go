@@ -161,9 +161,8 @@ func (w *world) rotate(id string, overrides lifecycle.RotateOverrides) *lifecycl
 
 func (w *world) update(id string, change lifecycle.Change) {
 	w.t.Helper()
-	if _, _, _, err := w.keeper.Update(w.t.Context(), id, change); err != nil {
-		w.t.Fatal(err)
-	}
+	_, _, _, err := w.keeper.Update(w.t.Context(), id, change)
+	must(w.t, err)
 }
 
 // edit changes the fields of a key without a transition.
@@ -476,7 +475,9 @@ func TestBudget(t *testing.T) {
 func TestCreateRefusals(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
+	w.keeper.Rand = newRepeatable(2)
 	w.create(lifecycle.Spec{Name: "a"})
+	w.keeper.Rand = newRepeatable(2) // its first id is taken, and that key stays
 	w.create(lifecycle.Spec{Name: "i", ImportToken: "imported-0123456789"})
 	own := w.issued[0]
 	for what, c := range map[string]struct {
@@ -488,8 +489,12 @@ func TestCreateRefusals(t *testing.T) {
 		"token of an import":  {lifecycle.Spec{Name: "b", Role: "r", ImportToken: "imported-0123456789"}, lifecycle.ErrImported},
 		"token made here":     {lifecycle.Spec{Name: "b", Role: "r", ImportToken: own}, lifecycle.ErrImported},
 		"digest of an import": {lifecycle.Spec{Name: "b", Role: "r", ImportDigest: new(token.Sum("imported-0123456789"))}, lifecycle.ErrImported},
+		"the last secondary":  {lifecycle.Spec{Name: "b", Role: "r", ImportToken: "free", Secondary: []lifecycle.Import{{}, {Digest: token.Sum(importedToken)}}}, lifecycle.ErrSecondaryImported},
 	} {
 		before := w.memory.Len()
+		if err := w.keeper.Importable(t.Context(), c.spec); c.spec.Role == "r" && !errors.Is(err, c.want) {
+			t.Errorf("%s: Importable = %v", what, err)
+		}
 		if _, err := w.keeper.Create(t.Context(), c.spec, byTest()); !errors.Is(err, c.want) || strings.Contains(err.Error(), "imported-") {
 			t.Errorf("%s: %v", what, err)
 		}

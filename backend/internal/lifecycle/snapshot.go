@@ -136,7 +136,7 @@ func (kp *Keeper) recreate(ctx context.Context, o CatchUp) (done CaughtUp, err e
 		}
 		merged.Taken = append(done.Taken, merged.Taken...)
 		done.CaughtUp = merged
-	case len(leaked) > 0 && !taken, len(leaked) == 0 && !live: // a deleted key has only versions that have leaked
+	case !taken, len(leaked) == 0 && !live: // a deleted key has only versions that have leaked
 		// A key that may still be given back keeps its id for that.
 		o.Cause.Now = now
 		next, r = e.Tombstone(o.Cause, keyring.Cleanup{Role: e.Role}), nil

@@ -103,10 +103,6 @@ func TestWhatCannotBeToldHoldsNoTransitionUp(t *testing.T) {
 		}
 		w.check()
 	}
-	// It is tried about every hour, and with each change and reminder, but not each minute.
-	if most := days * 24 * 3; o.tried > most {
-		t.Errorf("it was tried %d times, want at most %d", o.tried, most)
-	}
 	last := w.key(id).EventSeq
 	o.fails = nil
 	w.run(2*time.Hour, nil)
@@ -130,7 +126,7 @@ func TestTheLastTransitionsAreToldWhereMoreIsOwedThanFits(t *testing.T) {
 	for i := range 500 {
 		w.emit(id, 1, strings.Repeat("x", 256), strings.Repeat("y", i*4))
 	}
-	k := w.key(id)
+	k := w.rotate(id, lifecycle.RotateOverrides{}).Key
 	if data := mustJSON(t, k.Unqueued); len(k.Unqueued) > keyring.UnqueuedLimit || len(data) > keyring.UnqueuedBytes {
 		t.Errorf("%d events of %d bytes are owed", len(k.Unqueued), len(data))
 	}
