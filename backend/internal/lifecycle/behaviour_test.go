@@ -618,16 +618,17 @@ func TestAKeyThatARestoreHasLost(t *testing.T) {
 		return ""
 	}
 	for name, c := range map[string]struct {
-		lost, other     func(*world) string
-		at              time.Duration // when the other is made
-		leaks, giveBack bool
-		want            string // what is taken and missing, the problem, and each key with its Imported
+		lost, other              func(*world) string
+		at                       time.Duration // when the other is made
+		leaks, deleted, giveBack bool
+		want                     string // what is taken and missing, the problem, and each key with its Imported
 	}{
 		"a lease":        {lost: leased, giveBack: true, want: "[] [][1 active false]"},
 		"no overlap":     {lost: fresh, other: noOverlap, giveBack: true, want: "[] [][1 active false]"}, // a rotation would end it
 		"an older name":  {lost: fresh, other: fresh, want: "[the former key of this name is deleted] [1][]"},
 		"a newer name":   {lost: fresh, other: fresh, at: time.Hour, giveBack: true, want: "[] [1]another key of this name was created since the restore[1 active false]"},
 		"a leak":         {lost: imported, leaks: true, want: "[its API key is known as leaked again] [2][1 compromised true]"},
+		"a deleted leak": {lost: fresh, leaks: true, deleted: true, want: "[its API key is known as leaked again] [][1 compromised false]"},
 		"imported again": {lost: imported, other: imported, at: time.Hour, leaks: true, want: `[its leaked API key ends in key "client"] [2]another key of this name was created since the restore[1 compromised true]`},
 	} {
 		was, w := newWorld(t), newWorld(t)
@@ -636,6 +637,9 @@ func TestAKeyThatARestoreHasLost(t *testing.T) {
 		id := c.lost(was)
 		if c.leaks {
 			was.revoke(id, keyring.RevokeOptions{Version: 1, Compromised: true}, true)
+		}
+		if c.deleted {
+			must(t, remove(was, id))
 		}
 		w.clock.Advance(c.at)
 		if c.other != nil {
