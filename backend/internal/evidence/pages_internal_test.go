@@ -17,8 +17,10 @@ import (
 	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
 )
 
 var start = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -171,8 +173,8 @@ func TestADamagedPageLosesWhatItHasAndNothingElse(t *testing.T) {
 		}
 		p := openPages(t, memory)
 		left := p.told(t, newChange())
-		if len(left) == 0 || len(left) >= 30 {
-			t.Fatalf("%d lines are left", len(left))
+		if damaged, err := p.read(t.Context(), "", newChange(), func(*Line) bool { return true }); damaged != 2 || len(left) == 0 || len(left) >= 30 {
+			t.Fatalf("%d lines are left beside %d damaged pages, %v", len(left), damaged, err)
 		}
 		c := newChange()
 		for i := range 40 {
@@ -187,6 +189,50 @@ func TestADamagedPageLosesWhatItHasAndNothingElse(t *testing.T) {
 			if entry, err := memory.Get(t.Context(), hit); err != nil || entry == nil || string(entry.Value) != damage {
 				t.Errorf("a page that cannot be read was changed: %v, %v", entry, err)
 			}
+		}
+	}
+}
+
+// TestLinesWaitUntilTheyAreDue revokes and prunes versions, one in each commit, and looks how many
+// keys still wait after a tick. No line is lost, whether it waits or not.
+func TestLinesWaitUntilTheyAreDue(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		keys, versions, waiting int
+		wait                    time.Duration
+		restarts                bool
+	}{
+		{1, maxWaiting + 1, 1, longestWait - 1, false},
+		{1, 2, 0, 0, true},
+		{manyLines, 1, 0, shortestWait, false},
+	} {
+		memory, now, logger := storetest.NewMemory(), clock.NewManual(start), hclog.NewNullLogger()
+		s, err := store.Open(t.Context(), memory, now, rand.Reader, true)
+		must(t, err)
+		uses := usage.NewStore(usage.New(start), store.NewFolder(memory, "usage/"), store.NewFolder(memory, "firstuse/"), now, logger)
+		l := New(s, uses, now, logger)
+		now.Advance(time.Hour)
+		for i := range c.keys * c.versions {
+			id, n := fmt.Sprint("key", i%c.keys), 1+i/c.keys
+			history := []keyring.Event{
+				{Version: n, Type: keyring.EventVersionCreated, Actor: "maker"},
+				{Version: n, Type: keyring.EventVersionRetiring, Actor: "other"},
+				{Version: n, Type: keyring.EventVersionRevoked, Actor: keyring.ActorPeriodic},
+			}
+			prev := &keyring.Key{ID: id, Name: id, Versions: []keyring.Version{{Number: n, State: keyring.StateActive}}, History: history}
+			must(t, l.KeepEnded(t.Context(), prev, &keyring.Key{ID: id, Recorded: now.Now(), History: history}))
+			if c.restarts {
+				l = New(s, uses, now, logger)
+			}
+		}
+		now.Advance(c.wait)
+		must(t, l.Tick(t.Context()))
+		found, err := l.Read(t.Context(), Query{Keys: map[string]bool{"key0": true}, Limit: 100})
+		if w := l.waiting["key0"]; err != nil || !l.opened || len(found.Lines) != c.versions || len(l.waiting) != c.waiting || w != nil && len(w.Lines) != 1 {
+			t.Fatalf("%+v: %d lines are found, and %d keys wait, %v", c, len(found.Lines), len(l.waiting), err)
+		}
+		if got := found.Lines[0]; got.State != "revoked" || got.CreatedBy != "maker" || got.EndedBy != keyring.ActorPeriodic {
+			t.Errorf("%+v: the line is %+v", c, got)
 		}
 	}
 }

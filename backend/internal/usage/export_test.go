@@ -16,39 +16,11 @@ func (t *Tracker) Record(now time.Time, keyID string, number int, source string,
 	return t.Add(now, keyID, number, source, Counts{Refused: 1})
 }
 
-// Version returns what is known of the use of one version, without its
-// sources.
+// Version returns the use of one version that no page has yet.
 func (t *Tracker) Version(keyID string, number int) Version {
-	s := t.shard(keyID)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if r, ok := s.keys.Peek(keyID); ok {
-		if v := r.versions[number]; v != nil {
-			known := Version{LastUsed: v.lastUsed}
-			for _, src := range v.sources {
-				known.Count += src.Count
-				known.Refused += src.Refused
-			}
-			return known
-		}
-	}
-	return Version{}
-}
-
-// Sources returns what is known of the use of one version by source.
-func (t *Tracker) Sources(keyID string, number int) map[string]Source {
-	s := t.shard(keyID)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	sources := map[string]Source{}
-	if r, ok := s.keys.Peek(keyID); ok {
-		if v := r.versions[number]; v != nil {
-			for name, src := range v.sources {
-				sources[name] = *src
-			}
-		}
-	}
-	return sources
+	use := map[int]Version{}
+	t.addLive(keyID, use, time.Time{})
+	return use[number]
 }
 
 // Drained is Store.Drained by memory alone.

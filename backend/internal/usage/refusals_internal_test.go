@@ -23,7 +23,7 @@ func TestRefusalsAreKeptWithTheUse(t *testing.T) {
 	wants := func(when string, want map[Code]RefusalCount) {
 		t.Helper()
 		use, err := b.Read(t.Context(), "k", noon.Add(time.Hour))
-		if got := Refusals(use); err != nil || !maps.Equal(got, want) {
+		if got := Refusals(use); err != nil || !maps.Equal(got, want) || use[1].Sources["c|us"].Codes[verdicts.CodeRetired].Count != 3 {
 			t.Errorf("%s: %v, want %v, %v", when, got, want, err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -262,14 +263,74 @@ func TestWhatIsToldIsNotedNoMore(t *testing.T) {
 			t.Errorf("versions %v are to be told, want %v", got, want)
 		}
 	}
-	use(1, "c|eu")
-	use(1, "c|us")
+	tracker.Record(noon, "k", 1, "c|eu", true)
+	tracker.Record(noon, "k", 1, "c|us", false)
+	for source, want := range map[string]time.Time{"c|eu": noon, "c|us": noon.Add(time.Hour)} {
+		if first := tracker.FirstUse(noon.Add(time.Hour), "k", 1, source); !first.At.Equal(want) {
+			t.Errorf("the first use is %+v, want it at %s", first, want)
+		}
+		if use(1, source); tracker.FirstUse(noon, "k", 1, source) != nil {
+			t.Errorf("the first use from %s is to be stored again", source)
+		}
+	}
 	journaled(1)
 	b.MarkRecorded("k", 1)
 	journaled()
 	use(1, "c|ap")
 	use(2, "c|eu")
 	journaled(2)
+}
+
+func TestKeysMakeRoomByTheirWeightAndNumber(t *testing.T) {
+	t.Parallel()
+	const weight, keys = maxWeight / shardCount, maxKeys/shardCount + 1
+	const own = 1 + 1 + 33 + 2 + 3 // a key, a version, 33 sources, 9 beyond them, 41 minutes
+	for _, c := range []struct{ others, weight, left int }{{1, weight - own, 1}, {1, weight - own + 1, 0}, {keys, 1, keys - 1}} {
+		tracker := New(noon)
+		s := tracker.shard("k")
+		for i := range c.others {
+			s.keys.Add(fmt.Sprint(i), &keyUse{weight: c.weight})
+			s.weight += c.weight
+		}
+		for i := range 41 {
+			tracker.Record(noon, "k", 1, fmt.Sprint(i), true)
+			tracker.Record(noon.Add(time.Duration(i)*time.Minute), "k", 1, "0", true)
+		}
+		if r, _ := s.keys.Peek("k"); s.keys.Len() != 1+c.left || s.weight != own+c.left*c.weight || 1+r.versions[1].weight() != own {
+			t.Errorf("%+v: %d keys weigh %d", c, s.keys.Len(), s.weight)
+		}
+	}
+}
+
+// TestTheJournalAtItsLimits adds uses to a journal that has so many before. It looks whether a flush
+// is asked for, whether the last entry stays open, and how many unrecorded uses a flush keeps.
+func TestTheJournalAtItsLimits(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		before, uses, kept int
+		asked, open        bool
+	}{
+		{0, entryUses, entryUses, false, false},
+		{0, maxEntryUses - entryUses + 1, maxEntryUses - entryUses + 1, false, true},
+		{maxJournaled/2 - 1, 1, 1, true, true},
+		{maxJournaled / 2, 1, 0, false, true},
+		{maxJournaled, 1, 0, true, false},
+	} {
+		synctest.Test(t, func(t *testing.T) { // so that saveTime does not pass
+			_, tracker, b := drawered()
+			asked, uses := false, make([]*FirstUse, c.uses)
+			b.count, b.keepUnrecorded, b.flushSoon = c.before, true, func() { asked = true }
+			for i := range uses {
+				uses[i] = tracker.Record(noon, fmt.Sprint(i), 1, "c|eu", true)
+			}
+			err := b.SaveFirstUses(t.Context(), uses...)
+			open := b.openEntry != nil
+			must(t, b.Flush(t.Context(), noon, time.Hour))
+			if errors.Is(err, errFull) != (c.before == maxJournaled) || asked != c.asked || open != c.open || b.count != c.before+c.kept {
+				t.Errorf("%+v: %v, asked: %t, open: %t, %d are left", c, err, asked, open, b.count)
+			}
+		})
+	}
 }
 
 // TestAMonthOf100000KeysIsBounded checks what the package comment says about 100,000 keys

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/verifiers"
 )
@@ -49,7 +50,8 @@ func wantDrained(t *testing.T, want bool, v keyring.DrainVerdict) {
 
 func TestDrainedAfterAQuietPeriodWithEverySourceMoved(t *testing.T) {
 	t.Parallel()
-	tracker := usage.New(at(-24 * time.Hour))
+	s, tracker, b := opened(storetest.NewMemory(), at(-24*time.Hour))
+	tracker.Record(at(-time.Minute), "k", 1, "c|never accepted", false)
 	tracker.Record(at(-time.Minute), "k", 1, "c|eu", true)
 	tracker.Record(at(10*time.Minute), "k", 1, "c|us", true)
 	tracker.Record(at(20*time.Minute), "k", 2, "c|eu", true)
@@ -65,6 +67,8 @@ func TestDrainedAfterAQuietPeriodWithEverySourceMoved(t *testing.T) {
 	// A source that was refused with the new version has not moved.
 	tracker.Record(at(75*time.Minute), "k", 2, "c|us", false)
 	wantDrained(t, false, drained(tracker, "k", at(80*time.Minute))) // with a laggard that was refused
+	flush(t, b, at(80*time.Minute))
+	wantLaggard(t, "after a start", newStore(usage.New(start), s), rolling("k"), at(80*time.Minute), "yet: us")
 	tracker.Record(at(80*time.Minute), "k", 2, "c|us", true)
 	wantDrained(t, true, drained(tracker, "k", at(80*time.Minute))) // with all moved
 	// Any later use of the old version, even a refused one, starts the quiet period again.
@@ -159,8 +163,8 @@ func TestAnEvictionIsNoDrain(t *testing.T) {
 	for i := range 120_000 {
 		tracker.Record(at(40*time.Minute), fmt.Sprintf("other-%d", i), 1, "c|eu", true)
 	}
-	if got := tracker.Version("k", 1).Count; got != 0 {
-		t.Fatalf("the key was not evicted: %d", got)
+	if got := tracker.LastAccepted("k"); !got.IsZero() {
+		t.Fatalf("the key was not evicted: %s", got)
 	}
 	wantDrained(t, false, drained(tracker, "k", at(89*time.Minute))) // an evicted key
 	// Once the key is used again, its uses are known from its eviction on, not from the
@@ -198,15 +202,15 @@ func TestADeletedKeyHoldsNobodyUp(t *testing.T) {
 func TestSourcesAreCappedAndStillToldApart(t *testing.T) {
 	t.Parallel()
 	source := func(i int) string { return fmt.Sprintf("c|region-%03d", i) }
-	tracker := usage.New(at(-24 * time.Hour))
-	for i := range 100 {
-		tracker.Record(start, "k", 1, source(i), true)
+	s, tracker, b := opened(storetest.NewMemory(), at(-24*time.Hour))
+	for i := range 101 {
+		tracker.Record(start, "k", 1, source(i), i < 100) // a refused one need not move
 	}
-	sources := tracker.Sources("k", 1)
+	sources := tracker.Version("k", 1).Sources
 	if len(sources) != 33 || sources[usage.Other].Count != 68 {
 		t.Fatalf("%d sources, %d in the rest", len(sources), sources[usage.Other].Count)
 	}
-	if got := tracker.Version("k", 1); got.Count != 100 || got.Sources != nil {
+	if got := tracker.Version("k", 1); got.Count != 100 || got.Refused != 1 {
 		t.Errorf("Version = %+v", got)
 	}
 	// The sources move in another order: first those that are counted together.
@@ -223,31 +227,20 @@ func TestSourcesAreCappedAndStillToldApart(t *testing.T) {
 	tracker.Record(start, "k", 2, source(0), true)
 	tracker.Record(start, "k", 2, source(60), true)
 	wantDrained(t, true, drained(tracker, "k", at(2*time.Hour))) // with all moved
+	// Only the process that has seen all of them can tell the stored ones apart.
+	flush(t, b, start)
+	k := rolling("k")
+	k.Versions[0].CreatedTime, k.Versions[1].State = at(-time.Hour), keyring.StateRetiring
+	wantDrained(t, true, b.Drained(t.Context(), k, 1, quiet, at(2*time.Hour)))
+	wantLaggard(t, "after a start", newStore(usage.New(start), s), k, at(2*time.Hour), "sources beyond the first 32")
 	// With more sources than can be told apart, the version does not count as drained.
-	for i := range 2000 {
+	for i := range 1057 {
 		tracker.Record(start, "k", 1, source(i), true)
 		tracker.Record(start, "k", 2, source(i), true)
 	}
-	if v = drained(tracker, "k", at(2*time.Hour)); v.Drained || !strings.Contains(v.Why, "an unknown number") {
+	if v = drained(tracker, "k", at(2*time.Hour)); v.Drained || !strings.Contains(v.Why, "an unknown number of the sources beyond 1056") {
 		t.Errorf("with too many sources: %+v", v)
 	}
-}
-
-// TestManySourcesEvictOtherKeys checks that memory is limited by the number of sources,
-// too, and that the keys which had to make room do not count as drained.
-func TestManySourcesEvictOtherKeys(t *testing.T) {
-	t.Parallel()
-	tracker := usage.New(at(-24 * time.Hour))
-	tracker.Record(at(time.Hour), "k", 1, "c|eu", true)
-	for i := range 20_000 {
-		for n := range 40 {
-			tracker.Record(at(time.Hour), fmt.Sprintf("other-%d", i), 1, fmt.Sprintf("c|%d", n), true)
-		}
-	}
-	if got := tracker.Version("k", 1).Count; got != 0 {
-		t.Fatal("20,000 keys with 33 sources each pushed nothing out")
-	}
-	wantDrained(t, false, drained(tracker, "k", at(119*time.Minute)))
 }
 
 func TestOldVersionsOfAKeyAreForgotten(t *testing.T) {
@@ -319,7 +312,7 @@ func TestConcurrentUse(t *testing.T) {
 				id := fmt.Sprintf("k%d", i%7)
 				tracker.Record(start, id, 1, fmt.Sprintf("c|%d", g), i%2 == 0)
 				_ = drained(tracker, id, at(2*time.Hour))
-				_ = tracker.Sources(id, 1)
+				_ = tracker.Version(id, 1)
 				if i%100 == 99 {
 					tracker.Forget("k6")
 				}

@@ -3,39 +3,49 @@
 package usage
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/vault/sdk/logical"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/anomaly"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage/page"
 )
 
-// emptyShelf is an empty storage. It counts its reads, and those for which fails returns
-// true fail.
-type emptyShelf struct {
-	reads map[string]int
-	fails func(name string) bool
+// unreadable returns a Store with empty pages, of which those below a name cannot be read.
+func unreadable(c clock.Clock, below string) (*storetest.Counting, *Store) {
+	faulty := storetest.NewFaulty(storetest.NewMemory())
+	faulty.Inject(storetest.Fault{At: 1, Rest: true, Only: func(op storetest.Op) bool { return op.Path != "" && op.Path < below }})
+	s := storetest.NewCounting(faulty)
+	return s, NewStore(New(c.Now()), store.NewFolder(s, ""), drawer{}.folder(), c, hclog.NewNullLogger())
 }
 
-var errRead = errors.New("not read")
-
-func (s *emptyShelf) Get(_ context.Context, name string) (*logical.StorageEntry, error) {
-	s.reads[name]++
-	if s.fails(name) {
-		return nil, errRead
+// TestFlushesAndReadsOfManyPagesAreBounded checks that a flush leaves room for a split within its
+// 64 writes, that ReadEach reads each page once, and that both give up after three failures.
+func TestFlushesAndReadsOfManyPagesAreBounded(t *testing.T) {
+	t.Parallel()
+	for below, want := range map[string][2]int{"": {128, 63}, "2": {3, 3}} {
+		s, b := unreadable(clock.NewManual(noon), below)
+		dir, ids := page.Directory{}, []string{}
+		for i := 0; len(dir) < 128; i++ {
+			ids = append(ids, fmt.Sprint("key", i))
+			dir[page.Bits(ids[i])[:7]] = struct{}{}
+			b.tracker.Record(noon, ids[i], 1, "c|eu", true)
+		}
+		b.index.setDirectory(dir)
+		b.ReadEach(t.Context(), ids, noon, func(string, map[int]Version, error) {})
+		reads := s.Total().Get
+		err := b.Flush(t.Context(), noon, time.Hour)
+		if got := [2]int{reads, s.Total().Get - reads}; got != want {
+			t.Errorf("%v pages are read and flushed, want %v: %v", got, want, err)
+		}
 	}
-	return nil, nil
 }
-func (*emptyShelf) Put(context.Context, *logical.StorageEntry) error { return nil }
-func (*emptyShelf) Delete(context.Context, string) error             { return nil }
-func (*emptyShelf) List(context.Context, string) ([]string, error)   { return nil, nil }
 
 // TestManyPagesAreLookedAtByAndBy checks that one flush reads at most 64 idle pages, that
 // it gives up after three that storage cannot read, and that no page is tried twice in an
@@ -45,9 +55,7 @@ func TestManyPagesAreLookedAtByAndBy(t *testing.T) {
 	const pages = 300
 	for failing, want := range map[int]int{0: 5, 2: 5, 90: 30 + 4} {
 		c := clock.NewManual(time.Unix(1000*3600, 0))
-		s := &emptyShelf{reads: map[string]int{}}
-		s.fails = func(name string) bool { return name < fmt.Sprintf("%03d", failing) }
-		b := NewStore(New(c.Now()), store.NewFolder(s, ""), store.NewFolder(s, ""), c, hclog.NewNullLogger())
+		s, b := unreadable(c, fmt.Sprintf("%03d", failing))
 		b.Search = anomaly.NewSearch(anomaly.New(c.Now()))
 		for i := range pages {
 			b.markUsed(fmt.Sprintf("%03d", i), c.Now())
@@ -55,22 +63,21 @@ func TestManyPagesAreLookedAtByAndBy(t *testing.T) {
 		c.Advance(time.Hour)
 		flushes := 0
 		for ; !b.Idle() && flushes < 2*pages; flushes++ {
-			before := len(s.reads)
-			if err := b.Flush(t.Context(), c.Now(), time.Hour); err != nil && !errors.Is(err, errRead) {
+			before := s.Total().Get
+			if err := b.Flush(t.Context(), c.Now(), time.Hour); err != nil && !errors.Is(err, storetest.ErrInjected) {
 				t.Fatal(err)
 			}
-			if n := len(s.reads) - before; n > maxIdlePages {
+			if n := s.Total().Get - before; n > maxIdlePages {
 				t.Errorf("a flush reads %d pages", n)
 			}
 			c.Advance(time.Minute)
 		}
-		if flushes != want || len(s.reads) != pages {
-			t.Errorf("with %d that fail it took %d flushes to look at %d pages, want %d and %d", failing, flushes, len(s.reads), want, pages)
+		reads := map[string]bool{}
+		for _, op := range s.Ops() {
+			reads[op.String()] = true
 		}
-		for name, n := range s.reads {
-			if n != 1 {
-				t.Errorf("page %s was read %d times", name, n)
-			}
+		if flushes != want || len(reads) != pages || s.Total().All() != pages {
+			t.Errorf("with %d that fail it took %d flushes and %s to look at %d pages, want %d and %d", failing, flushes, s.Total(), len(reads), want, pages)
 		}
 	}
 }
