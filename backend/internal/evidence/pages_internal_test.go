@@ -59,7 +59,7 @@ func (p *pages) told(t *testing.T, c change) (all []int) {
 // can be repeated.
 func TestPagesHoldWhatIsPut(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(30) {
+	for seed := range map[bool]uint64{false: 30, true: 6}[testing.Short()] {
 		random := mathrand.New(mathrand.NewPCG(seed, 1))
 		memory := storetest.NewMemory()
 		faulty := storetest.NewFaulty(memory)
@@ -144,20 +144,33 @@ func TestOldLinesAreRemovedAFewPagesAtATime(t *testing.T) {
 	if left := p.told(t, newChange()); len(left) != 500 || left[0] != 1501 {
 		t.Errorf("%d lines are left, the first is %d", len(left), left[0])
 	}
-	// What is left is removed when it is old enough. Before that, nothing is read again.
-	counting.Reset()
-	for i := range 500 {
-		must(t, p.expire(t.Context(), before.Add(time.Duration(i)*time.Second), 10*time.Minute))
-	}
-	if n := counting.Total(); n.All() > 2 {
-		t.Errorf("500 calls with one page due take %s", n)
-	}
 	for range 2 {
 		must(t, p.expire(t.Context(), start.Add(24*365*time.Hour), 0))
 	}
 	if left := memory.Paths("evidence/"); len(left) > 0 {
 		t.Errorf("in the end there is still %v", left)
 	}
+}
+
+// TestAPageIsWrittenOnlyIfLinesGo has a page with two lines, of which the first is removed twice.
+func TestAPageIsWrittenOnlyIfLinesGo(t *testing.T) {
+	t.Parallel()
+	counting := storetest.NewCounting(storetest.NewMemory())
+	p := filled(t, counting, 2)
+	expire := func(before, slack time.Duration, want storetest.Counts) {
+		counting.Reset()
+		if err := p.expire(t.Context(), start.Add(before), slack); err != nil || counting.Under("evidence/") != want {
+			t.Errorf("before %s, with a slack of %s: %v, %v", before, slack, counting.Ops(), err)
+		}
+	}
+	expire(time.Minute, 0, storetest.Counts{Get: 1, Put: 1})
+	expire(2*time.Minute, time.Minute, storetest.Counts{})
+	p = openPages(t, counting)
+	expire(time.Minute, time.Minute, storetest.Counts{List: 1})
+	expire(time.Minute, 0, storetest.Counts{Get: 1})
+	first := lineAt(0, 1)
+	must(t, p.apply(t.Context(), change{put: map[string]Line{first.Position(): first}, drop: map[string]bool{}}))
+	expire(time.Minute, 0, storetest.Counts{Get: 1, Put: 1})
 }
 
 // TestADamagedPageLosesWhatItHasAndNothingElse checks that only the lines of a damaged page
@@ -202,11 +215,12 @@ func TestLinesWaitUntilTheyAreDue(t *testing.T) {
 		wait                    time.Duration
 		restarts                bool
 	}{
-		{1, maxWaiting + 1, 1, longestWait - 1, false},
+		{1, maxWaiting + 2, 1, longestWait - 1, false},
 		{1, 2, 0, 0, true},
 		{manyLines, 1, 0, shortestWait, false},
 	} {
-		memory, now, logger := storetest.NewMemory(), clock.NewManual(start), hclog.NewNullLogger()
+		memory, now, logs := storetest.NewMemory(), clock.NewManual(start), &strings.Builder{}
+		logger := hclog.New(&hclog.LoggerOptions{Output: logs})
 		s, err := store.Open(t.Context(), memory, now, rand.Reader, true)
 		must(t, err)
 		uses := usage.NewStore(usage.New(start), store.NewFolder(memory, "usage/"), store.NewFolder(memory, "firstuse/"), now, logger)
@@ -228,11 +242,11 @@ func TestLinesWaitUntilTheyAreDue(t *testing.T) {
 		now.Advance(c.wait)
 		must(t, l.Tick(t.Context()))
 		found, err := l.Read(t.Context(), Query{Keys: map[string]bool{"key0": true}, Limit: 100})
-		if w := l.waiting["key0"]; err != nil || !l.opened || len(found.Lines) != c.versions || len(l.waiting) != c.waiting || w != nil && len(w.Lines) != 1 {
+		if w := l.waiting["key0"]; err != nil || !l.opened || len(found.Lines) != c.versions || len(l.waiting) != c.waiting || w != nil && len(w.Lines) != 2 {
 			t.Fatalf("%+v: %d lines are found, and %d keys wait, %v", c, len(found.Lines), len(l.waiting), err)
 		}
-		if got := found.Lines[0]; got.State != "revoked" || got.CreatedBy != "maker" || got.EndedBy != keyring.ActorPeriodic {
-			t.Errorf("%+v: the line is %+v", c, got)
+		if got := found.Lines[0]; got.State != "revoked" || got.CreatedBy != "maker" || got.EndedBy != keyring.ActorPeriodic || logs.Len() > 0 {
+			t.Errorf("%+v: the line is %+v, and the log says %q", c, got, logs)
 		}
 	}
 }

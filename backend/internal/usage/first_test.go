@@ -125,17 +125,6 @@ func TestAFirstUseIsStoredOnce(t *testing.T) {
 	wantLaggard(t, "more than are told apart", b, rolling("k"), at(9*time.Hour), "us")
 }
 
-// gate is a storage whose writes wait until open is closed.
-type gate struct {
-	logical.Storage
-	open chan struct{}
-}
-
-func (g gate) Put(ctx context.Context, entry *logical.StorageEntry) error {
-	<-g.open
-	return g.Storage.Put(ctx, entry)
-}
-
 // TestFirstUsesAreStoredTogether checks that all first uses that come during a write are
 // stored with the next one.
 func TestFirstUsesAreStoredTogether(t *testing.T) {
@@ -143,7 +132,8 @@ func TestFirstUsesAreStoredTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const keys = 500
 		counting := storetest.NewCounting(storetest.NewMemory())
-		g := gate{counting, make(chan struct{})}
+		g := storetest.NewFaulty(counting)
+		release := hold(g, "put")
 		_, tracker, b := opened(g, start)
 		id := func(i int) string { return fmt.Sprintf("key%09d", i) }
 		var answered sync.WaitGroup
@@ -154,7 +144,7 @@ func TestFirstUsesAreStoredTogether(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		close(g.open)
+		release()
 		answered.Wait()
 		if got := counting.Total(); got.Put != 2 {
 			t.Errorf("%d first uses took %s", keys, got)
@@ -172,7 +162,8 @@ func TestFirstUsesAreStoredTogether(t *testing.T) {
 func TestStorageThatHangsHoldsNobodyUp(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		g := gate{storetest.NewMemory(), make(chan struct{})}
+		g := storetest.NewFaulty(storetest.NewMemory())
+		release := hold(g, "put")
 		tracker, logs := usage.New(start), &strings.Builder{}
 		b := usage.NewStore(tracker, pagesIn(g), notesIn(g), clock.NewManual(start), hclog.New(&hclog.LoggerOptions{Output: logs}))
 		var hanging, answered sync.WaitGroup
@@ -191,7 +182,7 @@ func TestStorageThatHangsHoldsNobodyUp(t *testing.T) {
 		if took := time.Since(began); took > 2*time.Second {
 			t.Errorf("it took %s", took)
 		}
-		close(g.open)
+		release()
 		hanging.Wait()
 		if told := strings.Count(logs.String(), "could not be stored"); told != 1 {
 			t.Errorf("the log says so %d times: %s", told, logs)
@@ -306,17 +297,6 @@ func TestADeletedKeyIsNotBroughtBack(t *testing.T) {
 	}
 }
 
-// tardy is a storage whose reads take d, even if the caller has given up.
-type tardy struct {
-	logical.Storage
-	d time.Duration
-}
-
-func (s tardy) Get(ctx context.Context, path string) (*logical.StorageEntry, error) {
-	time.Sleep(s.d)
-	return s.Storage.Get(ctx, path)
-}
-
 // TestWhatIsSaidToBeRememberedIs checks that no first use is reported as stored if it is
 // not, even if storage answers just as the time is over.
 func TestWhatIsSaidToBeRememberedIs(t *testing.T) {
@@ -326,7 +306,7 @@ func TestWhatIsSaidToBeRememberedIs(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			memory := storetest.NewMemory()
 			tracker := usage.New(start)
-			b := usage.NewStore(tracker, pagesIn(tardy{memory, 2 * time.Second}), notesIn(memory), clock.NewManual(start), hclog.NewNullLogger())
+			b := usage.NewStore(tracker, pagesIn(slow(memory, "get", 2*time.Second)), notesIn(memory), clock.NewManual(start), hclog.NewNullLogger())
 			err := b.RetryFirstUses(t.Context(), tracker.Record(start, "k", 1, "c|eu", true))
 			if stored := len(memory.Paths("firstuse/")) > 0; err == nil && !stored {
 				t.Error("it is said to be stored, and is not")

@@ -3,6 +3,7 @@
 package usage
 
 import (
+	"fmt"
 	"maps"
 	"testing"
 	"time"
@@ -21,11 +22,11 @@ func TestRefusalsAreKeptWithTheUse(t *testing.T) {
 		tracker.Add(at, "k", 1, source, Counts{Refused: n, Code: code})
 	}
 	wants := func(when string, want map[Code]RefusalCount) {
-		t.Helper()
-		use, err := b.Read(t.Context(), "k", noon.Add(time.Hour))
-		if got := Refusals(use); err != nil || !maps.Equal(got, want) || use[1].Sources["c|us"].Codes[verdicts.CodeRetired].Count != 3 {
-			t.Errorf("%s: %v, want %v, %v", when, got, want, err)
-		}
+		b.ReadEach(t.Context(), []string{"k"}, noon.Add(time.Hour), func(_ string, use map[int]Version, err error) {
+			if got := Refusals(use); err != nil || !maps.Equal(got, want) || use[1].Sources["c|us"].Codes[verdicts.CodeRetired].Count != 3 {
+				t.Errorf("%s: %v, want %v, %v", when, got, want, err)
+			}
+		})
 	}
 	refuse(noon.Add(time.Minute), "c|eu", 2, verdicts.CodeRetired)
 	refuse(noon, "c|us", 3, verdicts.CodeRetired)
@@ -41,4 +42,12 @@ func TestRefusalsAreKeptWithTheUse(t *testing.T) {
 	wants("counted again", want)
 	must(t, b.Flush(t.Context(), noon.Add(time.Hour), time.Hour))
 	wants("flushed again", want)
+	if again := tracker.takeUnflushed("k"); len(again) > 0 {
+		t.Errorf("%v is to be flushed again", again)
+	}
+	// An older plugin has stored the hours of accepted uses, but not the time of the last one.
+	old := Source{LastUsed: noon.Add(1), Hours: map[string]uint64{fmt.Sprint(page.HourOf(noon)): 1}, Codes: want}
+	if !old.LastAccepted().Equal(noon) || !old.LastRefused(page.CodeUnknown).Equal(old.LastUsed) {
+		t.Errorf("last accepted at %s, and refused at %s", old.LastAccepted(), old.LastRefused(page.CodeUnknown))
+	}
 }

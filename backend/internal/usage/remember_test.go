@@ -93,17 +93,15 @@ func TestAHerdReadsAPageOnce(t *testing.T) {
 	})
 }
 
-// slow is a storage in which a write takes 1.9 seconds, or fails when its context ends
-// before.
-type slow struct{ logical.Storage }
-
-func (s slow) Put(ctx context.Context, entry *logical.StorageEntry) error {
-	select {
-	case <-time.After(1900 * time.Millisecond):
-		return s.Storage.Put(ctx, entry)
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+// slow returns a storage in which the operations that begin with op take d, even if the caller has given up.
+func slow(s logical.Storage, op string, d time.Duration) logical.Storage {
+	f := storetest.NewFaulty(s)
+	f.Before(func(o storetest.Op) {
+		if strings.HasPrefix(o.String(), op) {
+			time.Sleep(d)
+		}
+	})
+	return f
 }
 
 // TestAWriteThatHadToWaitHasItsFullTime checks that a write which had to wait for another
@@ -112,7 +110,7 @@ func TestAWriteThatHadToWaitHasItsFullTime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		memory := storetest.NewMemory()
-		_, tracker, b := opened(slow{memory}, start)
+		_, tracker, b := opened(slow(memory, "put", 1900*time.Millisecond), start)
 		var answered sync.WaitGroup
 		answered.Go(func() { answer(t, tracker, b, start, "k", 1, "c|eu") })
 		synctest.Wait()

@@ -225,10 +225,10 @@ func TestSourcesInMemoryAreBoundedByWhatTheyTake(t *testing.T) {
 		t.Fatalf("there are %d small ones, of %d bytes", n, os.size)
 	}
 	for range 3 {
-		os.put("4999", &pageSources{uses: make([]uint64, 8000)})
+		os.put("4999", &pageSources{uses: make([]uint64, 7992), dropped: map[string]int{"k": 1}})
 		os.addMissing("4999", &pageSources{})
 	}
-	if n := os.lru.Len(); n != 500 || os.size > 1000*128 || len(os.get("4999").uses) != 8000 {
+	if n := os.lru.Len(); n != 500 || os.size > 1000*128 || len(os.get("4999").uses) != 7992 {
 		t.Errorf("beside a large one there are %d, of %d bytes", n, os.size)
 	}
 	os.put("larger", &pageSources{uses: make([]uint64, 80_000)})
@@ -240,6 +240,16 @@ func TestSourcesInMemoryAreBoundedByWhatTheyTake(t *testing.T) {
 	os.purge()
 	if os.size != 0 {
 		t.Errorf("none take %d bytes", os.size)
+	}
+}
+
+func TestAPageCoversDroppedVersionsButNoRefusals(t *testing.T) {
+	t.Parallel()
+	o, seed := &pageSources{}, New(noon).seed
+	o.add(seed, "whole", &page.Key{})
+	o.add(seed, "k", &page.Key{Dropped: 1, Versions: map[int]map[string]*page.Source{2: {"": {Refused: 1}}}})
+	if !o.covers(seed, &FirstUse{KeyID: "k", Version: 1}) || o.covers(seed, &FirstUse{KeyID: "k", Version: 2}) || len(o.dropped) != 1 {
+		t.Errorf("the sources are %+v", o)
 	}
 }
 
@@ -284,7 +294,7 @@ func TestWhatIsToldIsNotedNoMore(t *testing.T) {
 func TestKeysMakeRoomByTheirWeightAndNumber(t *testing.T) {
 	t.Parallel()
 	const weight, keys = maxWeight / shardCount, maxKeys/shardCount + 1
-	const own = 1 + 1 + 33 + 2 + 3 // a key, a version, 33 sources, 9 beyond them, 41 minutes
+	const own = 1 + 1 + 33 + 1 + 3 // a key, a version, 33 sources, 8 beyond them, 40 minutes
 	for _, c := range []struct{ others, weight, left int }{{1, weight - own, 1}, {1, weight - own + 1, 0}, {keys, 1, keys - 1}} {
 		tracker := New(noon)
 		s := tracker.shard("k")
@@ -292,7 +302,7 @@ func TestKeysMakeRoomByTheirWeightAndNumber(t *testing.T) {
 			s.keys.Add(fmt.Sprint(i), &keyUse{weight: c.weight})
 			s.weight += c.weight
 		}
-		for i := range 41 {
+		for i := range 40 {
 			tracker.Record(noon, "k", 1, fmt.Sprint(i), true)
 			tracker.Record(noon.Add(time.Duration(i)*time.Minute), "k", 1, "0", true)
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -242,15 +243,16 @@ func TestPagesAgainstATwin(t *testing.T) {
 			faulty.Heal()
 			now = now.Add(time.Minute)
 		}
-		for id, want := range sample(twin) {
-			if got := count(t, b, id, now); wrong(got, want) {
+		sample := slices.Sorted(maps.Keys(twin))[:60] // each costs the decoding of a page
+		for _, id := range sample {
+			if got, want := count(t, b, id, now), twin[id]; wrong(got, want) {
 				t.Fatalf("seed %d: %s was used %d times, want %d", seed, id, got, want)
 			}
 		}
 		flushAll(t, b, s, now)
 		b = newStore(usage.New(now), s)
-		for id, want := range sample(twin) {
-			if got := count(t, b, id, now); wrong(got, want) {
+		for _, id := range sample {
+			if got, want := count(t, b, id, now), twin[id]; wrong(got, want) {
 				t.Fatalf("seed %d, after a restart: %s was used %d times, want %d", seed, id, got, want)
 			}
 			use, err := b.Read(t.Context(), id, now)
@@ -266,18 +268,6 @@ func TestPagesAgainstATwin(t *testing.T) {
 			t.Errorf("seed %d: a page has %d bytes", seed, s.largest)
 		}
 	}
-}
-
-// sample returns some entries of m, because each one that is read costs the decoding of a
-// page.
-func sample(m map[string]uint64) map[string]uint64 {
-	part := map[string]uint64{}
-	for id, n := range m {
-		if len(part) < 60 {
-			part[id] = n
-		}
-	}
-	return part
 }
 
 func TestMinutesAndHours(t *testing.T) {
@@ -345,10 +335,11 @@ func TestADeletedKeyLeavesItsPage(t *testing.T) {
 	tracker.Record(start, "stays", 1, "c|eu", true)
 	flush(t, b, start)
 	b.Forget("gone")
+	flush(t, b, start)
 	b.Forget("unknown")
 	flush(t, b, start)
-	if !b.Idle() {
-		t.Error("there is something left to flush")
+	if !b.Idle() || s.puts != 2 {
+		t.Errorf("after %d writes, idle: %t", s.puts, b.Idle())
 	}
 	page, err := pagesIn(s).GetRaw(t.Context(), "r")
 	if err != nil || strings.Contains(string(page), "gone") || !strings.Contains(string(page), "stays") {
@@ -449,7 +440,7 @@ func TestNotesThatCouldNotBeWrittenAreBounded(t *testing.T) {
 	}
 	faulty.Heal()
 	flushAll(t, b, s, start)
-	if n := counting.Total().Delete; n > 2100 {
+	if n := counting.Total().Delete; n != 2048 {
 		t.Errorf("%d notes that were not written are deleted", n)
 	}
 }

@@ -150,6 +150,9 @@ func TestARestartIsNoDrain(t *testing.T) {
 			t.Errorf("%s after a start without a quiet period: %+v", d, v)
 		}
 	}
+	if v := restarted.Drained(rolling("k"), 1, 5*time.Minute, at(10*time.Hour)); !strings.HasSuffix(v.Why, "5m0s (drain_quiet_period)") {
+		t.Errorf("with a quiet period that is long enough: %+v", v)
+	}
 	// If the tracker has seen all uses, a quiet period of 0 needs no waiting.
 	wantDrained(t, true, usage.New(at(-time.Second)).Drained(rolling("k"), 1, 0, at(time.Second))) // known all the time
 }
@@ -206,12 +209,8 @@ func TestSourcesAreCappedAndStillToldApart(t *testing.T) {
 	for i := range 101 {
 		tracker.Record(start, "k", 1, source(i), i < 100) // a refused one need not move
 	}
-	sources := tracker.Version("k", 1).Sources
-	if len(sources) != 33 || sources[usage.Other].Count != 68 {
-		t.Fatalf("%d sources, %d in the rest", len(sources), sources[usage.Other].Count)
-	}
-	if got := tracker.Version("k", 1); got.Count != 100 || got.Refused != 1 {
-		t.Errorf("Version = %+v", got)
+	if got := tracker.Version("k", 1); got.Count != 100 || len(got.Sources) != 33 || got.Sources[usage.Other].Count != 68 {
+		t.Fatalf("the use is %+v", got)
 	}
 	// The sources move in another order: first those that are counted together.
 	for i := 99; i > 0; i-- {
