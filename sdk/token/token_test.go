@@ -476,24 +476,6 @@ func writes(s string, d token.Digest) bool {
 		strings.Contains(s, base64.RawStdEncoding.EncodeToString(d[:])) || strings.Contains(s, base64.RawURLEncoding.EncodeToString(d[:]))
 }
 
-func BenchmarkToken(b *testing.B) {
-	s, malformed := mustNew(b, token.Format{}), strings.Repeat("_", 10000)
-	for name, f := range map[string]func(){
-		"Parse":          func() { _, _ = token.Parse(s) },
-		"ParseMalformed": func() { _, _ = token.Parse(malformed) },
-		"Sum":            func() { _ = token.Sum(s) },
-		"New":            func() { _, _ = token.New(rand.Reader, token.Format{}, "EXAMPLEkey01") },
-		"Unwrap":         func() { _ = token.Unwrap(s) },
-	} {
-		b.Run(name, func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				f()
-			}
-		})
-	}
-}
-
 // must ends the test if there is an error.
 func must(t rapid.TB, err error) {
 	t.Helper()

@@ -45,9 +45,7 @@ func TestVectors(t *testing.T) {
 		t.Error("token.json differs from the generator: run go test -update and review the diff")
 	}
 	var vectors []vector
-	if err := json.Unmarshal(data, &vectors); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal(data, &vectors))
 	if len(vectors) < 30 {
 		t.Fatalf("only %d vectors", len(vectors))
 	}

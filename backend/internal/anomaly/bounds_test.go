@@ -109,28 +109,6 @@ func BenchmarkNetworks(b *testing.B) {
 	}
 }
 
-func BenchmarkWrongSecret(b *testing.B) {
-	d, ids := New(start), ids(10_000)
-	i := 0
-	b.ReportAllocs()
-	for b.Loop() {
-		d.WrongSecret(start.Add(time.Duration(i)*time.Millisecond), ids[i%len(ids)])
-		i++
-	}
-}
-
-// BenchmarkWrongSecretOfEverOtherKeys measures the most expensive thing that strangers can
-// do.
-func BenchmarkWrongSecretOfEverOtherKeys(b *testing.B) {
-	d, ids := New(start), ids(4*maxKeys)
-	i := 0
-	b.ReportAllocs()
-	for b.Loop() {
-		d.WrongSecret(start, ids[i%len(ids)])
-		i++
-	}
-}
-
 func BenchmarkHour(b *testing.B) {
 	d, hours := New(start), noisy(1, maxHours, office)
 	for name, count := range map[string]uint64{"usual": hours[0], "unusual": 100_000} {
@@ -141,12 +119,4 @@ func BenchmarkHour(b *testing.B) {
 			}
 		})
 	}
-}
-
-func ids(n int) []string {
-	ids := make([]string, n)
-	for i := range ids {
-		ids[i] = fmt.Sprintf("%012d", i)
-	}
-	return ids
 }
