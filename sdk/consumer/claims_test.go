@@ -98,9 +98,7 @@ func TestClaimsBeforeTheSourceAndAfterARestart(t *testing.T) {
 			c.Origin = claims
 			c.OnChange = func(_, next consumer.Key) { stored = next }
 		})
-		if v := s.Current().Version(); v != 1 {
-			t.Errorf("version %d", v)
-		}
+		equal(t, "version %d", s.Current().Version(), 1)
 		// A Fetch that ends after the next code was redeemed does not bring back the old
 		// key.
 		if got, err := claims.Fetch(t.Context()); err != nil || !got.Key.IsZero() {
@@ -112,8 +110,7 @@ func TestClaimsBeforeTheSourceAndAfterARestart(t *testing.T) {
 			c.Origin, c.Initial = consumer.NewClaims(f.client(t, vaultclient.Anonymous{})), stored
 		})
 		run(t, s)
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		settle(time.Hour)
 		if status := post(t, w.client(s), "x"); status != http.StatusOK || log.Len() > 0 {
 			t.Errorf("status %d, %s", status, log.String())
 		}
@@ -172,9 +169,7 @@ func TestARedeemedKeyIsKeptIfTheEngineDoesNotWait(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		h.ServeHTTP(httptest.NewRecorder(), signed(t, "m1", secret, body, time.Now()).WithContext(ctx))
-		if s, err := consumer.New(consumer.Config{Origin: claims}); err != nil || s.Current().Version() != 1 {
-			t.Errorf("%v, %v", s.Current(), err)
-		}
+		equal(t, "version %d", newSource(t, consumer.Config{Origin: claims}).Current().Version(), 1)
 	})
 }
 
@@ -236,10 +231,7 @@ func TestTheHandlerRedeemsWhatIsSigned(t *testing.T) {
 	if got := send("m2", secret, message("claim_2"), now); got != 204 || len(f.requests) > 0 {
 		t.Errorf("delivered to another program: status %d, %s", got, f.requests)
 	}
-	s, err := consumer.New(consumer.Config{Origin: claims})
-	if err != nil || s.Current().Version() != 2 {
-		t.Errorf("%v, %v", s.Current(), err)
-	}
+	equal(t, "version %d", newSource(t, consumer.Config{Origin: claims}).Current().Version(), 2)
 	if strings.Contains(log.String(), "claim_1") || strings.Contains(log.String(), "secret-of") {
 		t.Errorf("the log tells a secret: %s", log.String())
 	}

@@ -90,10 +90,7 @@ func TestAFileIsFollowed(t *testing.T) {
 		if status := post(t, api, "x"); status != http.StatusOK || s.Err() == nil {
 			t.Errorf("status %d, %v", status, s.Err())
 		}
-		synctest.Wait()
-		if got := strings.Join(w.confirmed, " "); got != "eu:1 eu:3" {
-			t.Errorf("confirmed %s", got)
-		}
+		w.wantConfirmed("eu:1", "eu:3")
 	})
 }
 

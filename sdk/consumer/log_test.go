@@ -20,11 +20,8 @@ import (
 // TestTheLogTellsTheLifeOfAClient has what the log says at each step, and that it says nothing
 // while all is well.
 func TestTheLogTellsTheLifeOfAClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		var log bytes.Buffer
-		s := w.source(logTo(&log))
-		api := w.client(s)
+	var log bytes.Buffer
+	inWorld(t, func(t *testing.T, w *world, s *consumer.Source, api *http.Client) {
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		origin := func(err error) func() { return func() { w.fails(err) } }
@@ -53,8 +50,7 @@ func TestTheLogTellsTheLifeOfAClient(t *testing.T) {
 		} {
 			log.Reset()
 			step.do()
-			time.Sleep(2 * time.Hour) // longer than the time between two looks
-			synctest.Wait()
+			settle(2 * time.Hour) // longer than the time between two looks
 			text := log.String()
 			if lines := strings.Count(text, "\n"); lines != min(len(step.says), 1) {
 				t.Errorf("%s: %d lines in the log: %s", step.name, lines, text)
@@ -68,7 +64,7 @@ func TestTheLogTellsTheLifeOfAClient(t *testing.T) {
 		if err := <-ended; !errors.Is(err, context.Canceled) {
 			t.Errorf("Run returned %v", err)
 		}
-	})
+	}, logTo(&log))
 }
 
 // TestTwoKeysThatAreRefusedDoNotFillTheLog: they follow each other with each request.

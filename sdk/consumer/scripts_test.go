@@ -138,16 +138,13 @@ func (p *player) take(c scripted.Command) (result scripted.Result) {
 	case "begin":
 		one.begun = make(chan []int, 1)
 		go func() { one.begun <- p.send(one, c) }()
-		time.Sleep(10 * onTheWay)
-		synctest.Wait()
+		settle(10 * onTheWay)
 	case "end":
 		result.Statuses = <-one.begun
 	case "settle":
-		time.Sleep(time.Second)
-		synctest.Wait()
+		settle(time.Second)
 	case "advance":
-		time.Sleep(time.Duration(c.Seconds) * time.Second)
-		synctest.Wait()
+		settle(time.Duration(c.Seconds) * time.Second)
 	case "file":
 		err = os.WriteFile(p.file, []byte(c.Text), 0o600)
 	case "copy":
@@ -237,8 +234,7 @@ func (p *player) start(c scripted.Command) error {
 	running.Go(func() { _ = vault.Run(ctx) })
 	one.stop = func() { cancel(); running.Wait() }
 	p.t.Cleanup(one.stop)
-	time.Sleep(10 * onTheWay)
-	synctest.Wait()
+	settle(10 * onTheWay)
 	return nil
 }
 

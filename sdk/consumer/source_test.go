@@ -13,7 +13,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -34,9 +33,7 @@ func TestTheKeyIsLookedForOnSchedule(t *testing.T) {
 		}
 		w.rotate(6 * time.Hour)
 		time.Sleep(time.Hour + 30*time.Second)
-		if v := s.Current().Version(); v != 2 {
-			t.Errorf("version %d an hour after the rotation", v)
-		}
+		equal(t, "version %d an hour after the rotation", s.Current().Version(), 2)
 		if w.requests > 0 {
 			t.Error("that took a request")
 		}
@@ -88,8 +85,7 @@ func TestAnOriginThatFailsKeepsTheKeyAndIsAskedLessOften(t *testing.T) {
 			t.Errorf("version %d, %v", v, s.Err())
 		}
 		w.fails(nil)
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		settle(time.Minute)
 		must(t, s.Err())
 	})
 }
@@ -110,8 +106,7 @@ func TestTheLogSaysThatThereIsNoKeyYet(t *testing.T) {
 					t.Error("a look that fails returns no error")
 				}
 				synctest.Wait()
-				time.Sleep(500 * time.Millisecond) // less than until the next look
-				synctest.Wait()
+				settle(500 * time.Millisecond) // less than until the next look
 				text := log.String()
 				if !strings.Contains(text, "there is no API key yet, and requests fail until there is one; the next request looks for it again") ||
 					!strings.Contains(text, "vault is sealed") || strings.Contains(text, "stays in use") || strings.Contains(text, "next_look=2") != runs {
@@ -129,47 +124,35 @@ func TestTheLogSaysThatThereIsNoKeyYet(t *testing.T) {
 func TestAVersionIsConfirmedOnceItHasWorked(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world, s *consumer.Source, api *http.Client) {
 		run(t, s)
-		confirmed := func(want ...string) {
-			t.Helper()
-			synctest.Wait()
-			if !slices.Equal(w.confirmed, want) {
-				t.Errorf("confirmed %v, want %v", w.confirmed, want)
-			}
-		}
 		time.Sleep(time.Second)
-		confirmed() // no request has used it
+		w.wantConfirmed() // no request has used it
 		for range 10 {
 			post(t, api, "x")
 		}
-		confirmed("eu:1")
+		w.wantConfirmed("eu:1")
 		w.rotate(0)
 		post(t, api, "x")
 		post(t, api, "x")
-		confirmed("eu:1", "eu:2")
+		w.wantConfirmed("eu:1", "eu:2")
 
 		w.see(func() { w.confirm = &vaultclient.StatusError{Status: 503} })
 		w.rotate(0)
 		post(t, api, "x")
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		settle(time.Minute)
 		if tries := len(w.confirmed) - 2; tries < 3 || tries > 12 {
 			t.Errorf("%d tries in a minute without Vault", tries)
 		}
 		w.see(func() { w.confirm = nil })
-		time.Sleep(2 * time.Minute)
-		synctest.Wait()
+		settle(2 * time.Minute)
 		n := len(w.confirmed)
-		time.Sleep(time.Hour)
-		synctest.Wait()
-		if len(w.confirmed) != n {
-			t.Error("confirmed again and again")
-		}
+		settle(time.Hour)
+		equal(t, "%d confirmations an hour later", len(w.confirmed), n)
 
 		w.see(func() { w.confirm = &vaultclient.StatusError{Status: 403}; w.confirmed = nil })
 		w.rotate(0)
 		post(t, api, "x")
 		time.Sleep(time.Hour)
-		confirmed("eu:4") // and only once
+		w.wantConfirmed("eu:4") // and only once
 	})
 }
 
@@ -179,10 +162,7 @@ func TestARefusedKeyIsNotConfirmed(t *testing.T) {
 		w.revoke()
 		post(t, api, "x")
 		time.Sleep(time.Minute)
-		synctest.Wait()
-		if len(w.confirmed) > 0 {
-			t.Errorf("confirmed %v", w.confirmed)
-		}
+		w.wantConfirmed()
 	})
 }
 
@@ -190,9 +170,8 @@ func TestARefusedKeyIsNotConfirmed(t *testing.T) {
 // former version confirms only the version in use.
 func TestAKeyThatIsReplacedIsNotConfirmed(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world, s *consumer.Source, api *http.Client) {
-		if _, err := s.Key(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		_, err := s.Key(t.Context())
+		must(t, err)
 		w.requestTakes = func() time.Duration { return time.Second }
 		var slow sync.WaitGroup
 		slow.Go(func() { post(t, api, "x") })
@@ -206,10 +185,7 @@ func TestAKeyThatIsReplacedIsNotConfirmed(t *testing.T) {
 			t.Errorf("%d refusals", w.refusals)
 		}
 		run(t, s)
-		synctest.Wait()
-		if !slices.Equal(w.confirmed, []string{"eu:2"}) {
-			t.Errorf("confirmed %v, want eu:2", w.confirmed)
-		}
+		w.wantConfirmed("eu:2")
 	})
 }
 
@@ -229,14 +205,9 @@ func TestChangesAreToldInOrderAndHoldUpNothing(t *testing.T) {
 			post(t, api, "x")
 			w.rotate(0)
 		}
-		if took := time.Since(began); took != 0 {
-			t.Errorf("5 rotations took %s", took)
-		}
-		time.Sleep(10 * time.Minute)
-		synctest.Wait()
-		if got := strings.Join(told, ", "); got != "0 to 1, 1 to 2, 2 to 3, 3 to 4, 4 to 5" {
-			t.Errorf("told %s", got)
-		}
+		equal(t, "5 rotations took %s", time.Since(began), 0)
+		settle(10 * time.Minute)
+		equal(t, "told %s", strings.Join(told, ", "), "0 to 1, 1 to 2, 2 to 3, 3 to 4, 4 to 5")
 	})
 }
 
@@ -253,8 +224,7 @@ func TestAnInitialKeyIsUsedUntilThereIsAnother(t *testing.T) {
 				w.rotate(0)
 			}
 			w.fails(nil)
-			time.Sleep(time.Minute)
-			synctest.Wait()
+			settle(time.Minute)
 			text := log.String()
 			first := strings.Contains(text, "got the API key for the first time") && !strings.Contains(text, "again")
 			if s.Current().Version() != version || !strings.Contains(text, "the last one stays in use") || version == 1 && !first {
@@ -288,17 +258,12 @@ func TestTheVersionOfTheSameKeyIsTaken(t *testing.T) {
 				}
 				w.fails(nil)
 				time.Sleep(time.Minute)
-				if v := s.Current().Version(); v != 1 {
-					t.Errorf("version %d, and the origin tells 1", v)
-				}
+				equal(t, "version %d, and the origin tells 1", s.Current().Version(), 1)
 				if !workedFirst {
 					post(t, api, "x")
 				}
 				time.Sleep(time.Hour)
-				synctest.Wait()
-				if !slices.Equal(w.confirmed, []string{"eu:1"}) {
-					t.Errorf("confirmed %v", w.confirmed)
-				}
+				w.wantConfirmed("eu:1")
 				if len(told) != 1 {
 					t.Errorf("told of %v: the key is the same", told)
 				}
@@ -322,10 +287,8 @@ func TestTheVersionOfTheSameKeyIsCorrectedAndNotForgotten(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		w.see(func() { w.untold = true })
 		time.Sleep(2 * time.Hour)
-		synctest.Wait()
-		if v := s.Current().Version(); v != 1 || !slices.Equal(w.confirmed, []string{"eu:7", "eu:1"}) {
-			t.Errorf("version %d, confirmed %v", v, w.confirmed)
-		}
+		w.wantConfirmed("eu:7", "eu:1")
+		equal(t, "version %d", s.Current().Version(), 1)
 	}, func(c *consumer.Config) { c.Initial = newKey(t, at(1), 7) })
 }
 

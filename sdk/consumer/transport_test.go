@@ -41,9 +41,7 @@ func TestNoRequestFailsThroughRotations(t *testing.T) {
 					for worker := range 10 {
 						wg.Go(func() {
 							for n := 0; ctx.Err() == nil; n++ {
-								if status := post(t, api, fmt.Sprintf("%d/%d", worker, n)); status != http.StatusOK {
-									t.Errorf("status %d", status)
-								}
+								equal(t, "status %d", post(t, api, fmt.Sprintf("%d/%d", worker, n)), http.StatusOK)
 								sent.Add(1)
 							}
 						})
@@ -58,9 +56,7 @@ func TestNoRequestFailsThroughRotations(t *testing.T) {
 					if w.refusals < 50 && overlap == 0 {
 						t.Error("hardly a request was refused: this proves nothing")
 					}
-					if w.open != 0 {
-						t.Errorf("%d bodies were left open", w.open)
-					}
+					equal(t, "%d bodies were left open", w.open, 0)
 				})
 			})
 		}
@@ -116,13 +112,9 @@ func TestABodyThatCannotBeSentAgainGetsItsAnswer(t *testing.T) {
 				if resp.StatusCode != http.StatusUnauthorized || string(answer) != "answer" || !body.closed {
 					t.Errorf("status %d, %q, closed: %t", resp.StatusCode, answer, body.closed)
 				}
-				if w.requests != 2 {
-					t.Errorf("%d requests", w.requests)
-				}
+				equal(t, "%d requests", w.requests, 2)
 				synctest.Wait()
-				if v := s.Current().Version(); v != 2 {
-					t.Errorf("the next request would be sent with version %d", v)
-				}
+				equal(t, "the next request would be sent with version %d", s.Current().Version(), 2)
 			})
 		})
 	}
@@ -196,9 +188,7 @@ func TestAKeyThatIsRefusedForGoodCostsLittle(t *testing.T) {
 		post(t, api, "first")
 		w.revoke()
 		before := w.fetched()
-		if took := refused(t, api, "/orders"); took != 2*time.Second {
-			t.Errorf("the first request waited %s", took)
-		}
+		equal(t, "the first request waited %s", refused(t, api, "/orders"), 2*time.Second)
 		if looks := w.fetched() - before; looks > 7 {
 			t.Errorf("%d looks for the first request", looks)
 		}
@@ -213,9 +203,7 @@ func TestAKeyThatIsRefusedForGoodCostsLittle(t *testing.T) {
 		// The client still notices the next rotation.
 		w.rotate(0)
 		accepted(t, api)
-		if w.open != 0 {
-			t.Errorf("%d bodies were left open", w.open)
-		}
+		equal(t, "%d bodies were left open", w.open, 0)
 	})
 }
 
@@ -237,9 +225,7 @@ func TestA401OfItsOwnMakesNoOtherRequestMissARotation(t *testing.T) {
 		// With the new key, the endpoint is tried again in vain, and once more after half a
 		// minute.
 		for range 2 {
-			if took := refused(t, api, "/odd"); took != 2*time.Second {
-				t.Errorf("it took %s", took)
-			}
+			equal(t, "it took %s", refused(t, api, "/odd"), 2*time.Second)
 			time.Sleep(30 * time.Second)
 		}
 	})
@@ -266,9 +252,7 @@ func TestAKeyThatIsRefusedEverywhereCostsLittle(t *testing.T) {
 		}
 		w.lag = 400 * time.Millisecond
 		accepted(t, api)
-		if took := refused(t, api, "/odd/1001"); took != 2*time.Second {
-			t.Errorf("the key is accepted, and a request waited %s", took)
-		}
+		equal(t, "the key is accepted, and a request waited %s", refused(t, api, "/odd/1001"), 2*time.Second)
 		time.Sleep(5 * time.Second)
 		w.rotate(0)
 		accepted(t, api)

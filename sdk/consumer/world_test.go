@@ -76,18 +76,10 @@ func (w *world) rotate(overlap time.Duration) {
 		delete(w.accepted, old)
 		return
 	}
-	time.AfterFunc(overlap, func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		delete(w.accepted, old)
-	})
+	time.AfterFunc(overlap, func() { w.see(func() { delete(w.accepted, old) }) })
 }
 
-func (w *world) revoke() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	clear(w.accepted)
-}
+func (w *world) revoke() { w.see(func() { clear(w.accepted) }) }
 
 // fails makes each Fetch fail with err, or none if it is nil.
 func (w *world) fails(err error) { w.see(func() { w.fetchErr = err }) }
@@ -178,11 +170,7 @@ type counted struct {
 }
 
 func (c *counted) Close() error {
-	c.once.Do(func() {
-		c.w.mu.Lock()
-		defer c.w.mu.Unlock()
-		c.w.open--
-	})
+	c.once.Do(func() { c.w.see(func() { c.w.open-- }) })
 	return nil
 }
 
@@ -215,6 +203,19 @@ func (w *world) see(f func()) {
 func (w *world) fetched() (n int) {
 	w.see(func() { n = w.fetches })
 	return n
+}
+
+// wantConfirmed checks the confirmations, once the client has nothing more to do.
+func (w *world) wantConfirmed(want ...string) {
+	w.t.Helper()
+	synctest.Wait()
+	equal(w.t, "confirmed %s", fmt.Sprint(w.confirmed), fmt.Sprint(want))
+}
+
+// settle lets time pass, and waits for what is due then.
+func settle(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
 }
 
 func (w *world) source(change ...func(*consumer.Config)) *consumer.Source {
@@ -284,18 +285,14 @@ func newClient(t testing.TB, s *consumer.Source, c consumer.TransportConfig) *ht
 // accepted sends a request that must be answered with 200.
 func accepted(t testing.TB, api *http.Client) {
 	t.Helper()
-	if status := post(t, api, "x"); status != http.StatusOK {
-		t.Errorf("status %d", status)
-	}
+	equal(t, "status %d", post(t, api, "x"), http.StatusOK)
 }
 
 // refused sends a request that must be answered with 401, and returns how long that took.
 func refused(t testing.TB, api *http.Client, path string) time.Duration {
 	t.Helper()
 	began := time.Now()
-	if status := postTo(t, api, path, "x"); status != http.StatusUnauthorized {
-		t.Errorf("status %d", status)
-	}
+	equal(t, "status %d", postTo(t, api, path, "x"), http.StatusUnauthorized)
 	return time.Since(began)
 }
 
@@ -353,5 +350,13 @@ func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// equal checks a value. format describes it, with one verb.
+func equal[T comparable](t testing.TB, format string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf(format+", want %v", got, want)
 	}
 }

@@ -244,9 +244,7 @@ func TestAStaticTokenIsRenewedAndItsDeathIsFinal(t *testing.T) {
 
 func TestTheTokenOfTheEnvironment(t *testing.T) {
 	nobodyAtHome(t)
-	if _, err := vaultclient.New(vaultclient.Config{}); err == nil || !strings.Contains(err.Error(), "VAULT_TOKEN") {
-		t.Errorf("without a token: %v", err)
-	}
+	wantBadConfig(t, vaultclient.Config{}, "VAULT_TOKEN")
 	t.Setenv("VAULT_TOKEN", "hvs.environment")
 	v := newFakeVault(t)
 	v.issue("hvs.environment")
@@ -409,9 +407,7 @@ func TestTLSByVaultsEnvironment(t *testing.T) {
 	})
 	t.Run("a CA that is not there", func(t *testing.T) {
 		t.Setenv("VAULT_CACERT", ca+".none")
-		if _, err := vaultclient.New(vaultclient.Config{Auth: vaultclient.Anonymous{}}); err == nil {
-			t.Error("it is left out")
-		}
+		wantBadConfig(t, vaultclient.Config{Auth: vaultclient.Anonymous{}}, "")
 	})
 }
 
@@ -533,10 +529,15 @@ func TestBadConfigurationSaysWhatIsWrong(t *testing.T) {
 		"characters that are not printable": {Auth: vaultclient.Token("hvs.s3cret\n")},
 		"the address of vault":              {Address: "http://user:s3cret@[:8200"},
 	} {
-		_, err := vaultclient.New(c)
-		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") {
-			t.Errorf("want %q, got %v", want, err)
-		}
+		wantBadConfig(t, c, want)
+	}
+}
+
+// wantBadConfig checks that New refuses c with an error that has this text, and no secret.
+func wantBadConfig(t *testing.T, c vaultclient.Config, want string) {
+	t.Helper()
+	if _, err := vaultclient.New(c); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") {
+		t.Errorf("want an error with %q, got %v", want, err)
 	}
 }
 

@@ -74,9 +74,7 @@ func TestOpenBaosVariables(t *testing.T) {
 	for name, value := range map[string]string{"BAO_SKIP_VERIFY": "perhaps", "BAO_MAX_RETRIES": "-1", "BAO_CLIENT_TIMEOUT": "soon", "BAO_PROXY_ADDR": "http://user:s3cret@[:1"} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv(name, value)
-			if _, err := vaultclient.New(vaultclient.Config{}); err == nil || !strings.Contains(err.Error(), name) || strings.Contains(err.Error(), "s3cret") {
-				t.Errorf("%s=%s: %v", name, value, err)
-			}
+			wantBadConfig(t, vaultclient.Config{}, name)
 		})
 	}
 }
@@ -113,9 +111,7 @@ func TestOpenBaosVariablesAndAGivenAddress(t *testing.T) {
 	if _, err := vaultclient.New(vaultclient.Config{Address: given}); err != nil {
 		t.Errorf("it reads the certificates of another server: %v", err)
 	}
-	if _, err := vaultclient.New(vaultclient.Config{Address: "http://bao.test:8200"}); err == nil {
-		t.Error("it does not read the certificates of OpenBao")
-	}
+	wantBadConfig(t, vaultclient.Config{Address: "http://bao.test:8200"}, "") // it reads the certificates of OpenBao
 }
 
 func TestTheTokenOfWhoHasLoggedIn(t *testing.T) {
@@ -124,9 +120,7 @@ func TestTheTokenOfWhoHasLoggedIn(t *testing.T) {
 	for _, token := range []string{"hvs.stored", "s.elsewhere", "hvs.helper", "hvs.environment"} {
 		v.issue(token)
 	}
-	if _, err := vaultclient.New(vaultclient.Config{}); err == nil || !strings.Contains(err.Error(), "vault login") {
-		t.Errorf("where nobody has logged in: %v", err)
-	}
+	wantBadConfig(t, vaultclient.Config{}, "vault login")
 	check := func(want string) {
 		t.Helper()
 		if got := asked(t, v, ""); !strings.HasSuffix(got, " "+want) {

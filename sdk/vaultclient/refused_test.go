@@ -23,7 +23,6 @@ func TestARefusedLoginIsNotRepeated(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "secret-id")
 		write(t, file, "s3cret\n")
 		c, logged := v.logged(vaultclient.AppRole{RoleID: "role", SecretIDFile: file})
-		run(t, c)
 		mustRead(t, c)
 		write(t, file, "dead")
 		v.revokeAll()
@@ -48,8 +47,7 @@ func TestARefusedLoginIsNotRepeated(t *testing.T) {
 func TestARefusedSecretIDWithoutAFileIsTriedRarely(t *testing.T) {
 	inBubble(t, func(t *testing.T, v *fakeVault) {
 		t.Setenv("SECRET_ID", "dead")
-		c, logged := v.logged(vaultclient.AppRole{RoleID: "role", SecretIDEnv: "SECRET_ID"})
-		run(t, c)
+		_, logged := v.logged(vaultclient.AppRole{RoleID: "role", SecretIDEnv: "SECRET_ID"})
 		time.Sleep(time.Hour + time.Minute)
 		synctest.Wait()
 		if v.refused != 5 || !strings.Contains(logged.String(), "not tried again for 15 minutes") {
@@ -74,7 +72,6 @@ func TestALoginIsRepeatedUnlessItsSecretIDIsRefused(t *testing.T) {
 		inBubble(t, func(t *testing.T, v *fakeVault) {
 			v.other, v.locked = tt.other, tt.other == ""
 			c, logged := v.logged(tt.auth)
-			run(t, c)
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			if got := logged.String(); !strings.Contains(got, says) || strings.Contains(got, "login refused") != v.locked {
@@ -107,8 +104,7 @@ func TestAMisplacedAPIKeyIsNotShown(t *testing.T) {
 		}
 	}
 	inBubble(t, func(t *testing.T, v *fakeVault) {
-		file, logged := v.logged(vaultclient.TokenFile(key))
-		run(t, file)
+		_, logged := v.logged(vaultclient.TokenFile(key))
 		synctest.Wait()
 		if got := logged.String(); !strings.Contains(got, "where the name of a file belongs") || strings.Contains(got, "0aB3dE6gH9jK") {
 			t.Errorf("the log of a token file says %s", got)
@@ -116,11 +112,12 @@ func TestAMisplacedAPIKeyIsNotShown(t *testing.T) {
 	})
 }
 
-// logged returns a client and its log.
+// logged returns a running client and its log.
 func (v *fakeVault) logged(auth vaultclient.Auth) (*vaultclient.Client, *sharedLog) {
 	v.t.Helper()
 	logged := &sharedLog{}
 	c := newClient(v.t, vaultclient.Config{Address: "http://vault.test:8200", Auth: auth, Transport: v, Logger: slog.New(slog.NewTextHandler(logged, nil))})
+	run(v.t, c)
 	return c, logged
 }
 

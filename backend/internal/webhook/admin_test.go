@@ -77,16 +77,12 @@ func TestDeletingAHookLeavesNothing(t *testing.T) {
 	if names, err := r.Names(t.Context()); err != nil || !slices.Equal(names, []string{"ops"}) {
 		t.Errorf("%v, %v", names, err)
 	}
-	if n := len(r.memory.Paths("outbox/big/")); n != 700 {
-		t.Errorf("%d events are left", n)
-	}
+	equal(t, "%d events are left", len(r.memory.Paths("outbox/big/")), 700)
 	var wrong *InputError
 	if _, err := r.Update(t.Context(), "big", func(h *Hook) error { h.URL = rc.URL; return nil }); !errors.As(err, &wrong) {
 		t.Errorf("made again too early: %v", err)
 	}
-	if n := len(r.memory.Paths("outbox/big/")); n != 200 {
-		t.Errorf("%d events are left after another try", n)
-	}
+	equal(t, "%d events are left after another try", len(r.memory.Paths("outbox/big/")), 200)
 	next := rigOn(t, r.memory.Clone(), r.clock)
 	for _, one := range []*rig{next, r} {
 		must(t, one.Recover(t.Context()))
@@ -191,9 +187,7 @@ func TestDamagedEntries(t *testing.T) {
 		if s := r.status(name); s.Hook != nil {
 			t.Errorf("%s: %+v", name, s)
 		}
-		if err := r.Delete(t.Context(), name); err != nil {
-			t.Error(err)
-		}
+		must(t, r.Delete(t.Context(), name))
 	}
 	if names, err := r.Names(t.Context()); err != nil || len(names) != 1 {
 		t.Errorf("%v, %v", names, err)

@@ -38,7 +38,5 @@ func TestTheEndsOfAVersionAreWholeSeconds(t *testing.T) {
 	t.Parallel()
 	k := &keyring.Key{ID: "k", Versions: []keyring.Version{{Number: 1, OverlapEnds: start.Add(1500 * time.Millisecond)}}}
 	e := webhookEvent(k, keyring.Event{Type: keyring.EventVersionRetiring, Version: 1})
-	if got := e.Data["overlap_ends"]; got != "2026-03-01T12:00:01Z" {
-		t.Errorf("the overlap ends at %v", got)
-	}
+	equal(t, "the overlap ends at %v", e.Data["overlap_ends"], "2026-03-01T12:00:01Z")
 }

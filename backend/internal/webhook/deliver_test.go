@@ -219,9 +219,7 @@ func TestClaimsAreDelivered(t *testing.T) {
 	e.Claim = &claim.Offer{Version: 4, Overlap: time.Hour}
 	e.Time = start.Add(600 * time.Millisecond)
 	r.enqueue(e, event("k1", 2))
-	if err := storetest.Scan(r.memory, fmt.Sprintf("claim_%d", start.Unix()/(24*60*60))); err != nil {
-		t.Error(err)
-	}
+	must(t, storetest.Scan(r.memory, fmt.Sprintf("claim_%d", start.Unix()/(24*60*60))))
 	r.pass(time.Hour)
 	got := rc.requests()
 	if len(got) != 4 {
@@ -240,9 +238,7 @@ func TestClaimsAreDelivered(t *testing.T) {
 	if c, err := r.redeem.Redeem(t.Context(), code, "", 0); err != nil || c.Version != 4 || c.Hook != "hand" || c.KeyID != "k1" {
 		t.Errorf("%+v, %v", c, err)
 	}
-	if err := storetest.Scan(r.memory, code); err != nil {
-		t.Error(err)
-	}
+	must(t, storetest.Scan(r.memory, code))
 	// A webhook that does not deliver claims gets no code.
 	plain := newReceiver(t, r.clock, nil)
 	r.hook("plain", plain.URL)

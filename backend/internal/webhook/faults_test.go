@@ -4,6 +4,7 @@ package webhook
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -128,9 +129,7 @@ func crash(t *testing.T, fault storetest.Fault, again bool) {
 func TestAFailureOfAnyOperationLosesNothing(t *testing.T) {
 	t.Parallel()
 	for fault := range storetest.AtEach(storetest.Failures...) {
-		r := newRig(t)
-		rc := newReceiver(t, r.clock, forgetful)
-		r.hook("ops", rc.URL, func(h *Hook) { h.Deliver = DeliverClaim })
+		r, rc := withHook(t, forgetful, claimer)
 		e := newEngine(2, 3)
 		r.faulty.Inject(fault)
 		for !e.pay(t.Context(), r.Deliverer) {
@@ -155,41 +154,29 @@ type shaky struct {
 	n     atomic.Int64
 }
 
-func (s *shaky) fails() (before, after bool) {
-	if s.every == 0 {
-		return false, false
+func (s *shaky) do(op func() error) error {
+	switch n := s.n.Add(1); {
+	case s.every == 0 || n%s.every != 0:
+		return op()
+	case n%(2*s.every) == 0:
+		return errors.Join(op(), storetest.ErrInjected)
 	}
-	n := s.n.Add(1)
-	return n%s.every == 0 && n%(2*s.every) != 0, n%(2*s.every) == 0
+	return storetest.ErrInjected
 }
 
 func (s *shaky) Get(ctx context.Context, key string) (*logical.StorageEntry, error) {
-	if before, after := s.fails(); before || after {
-		return nil, storetest.ErrInjected
+	if err := s.do(func() error { return nil }); err != nil {
+		return nil, err
 	}
 	return s.Storage.Get(ctx, key)
 }
 
 func (s *shaky) Put(ctx context.Context, entry *logical.StorageEntry) error {
-	before, after := s.fails()
-	if before {
-		return storetest.ErrInjected
-	}
-	if err := s.Storage.Put(ctx, entry); err != nil || !after {
-		return err
-	}
-	return storetest.ErrInjected
+	return s.do(func() error { return s.Storage.Put(ctx, entry) })
 }
 
 func (s *shaky) Delete(ctx context.Context, key string) error {
-	before, after := s.fails()
-	if before {
-		return storetest.ErrInjected
-	}
-	if err := s.Storage.Delete(ctx, key); err != nil || !after {
-		return err
-	}
-	return storetest.ErrInjected
+	return s.do(func() error { return s.Storage.Delete(ctx, key) })
 }
 
 // TestEverythingFailsAtOnce lets storage, receiver and process fail while several
@@ -243,7 +230,7 @@ func TestEverythingFailsAtOnce(t *testing.T) {
 	if len(left) != 0 {
 		t.Fatalf("%d keys still owe events", len(left))
 	}
-	wantInOrder(t, rc.firsts(), e.keys, count)
+	must(t, checkInOrder(rc.firsts(), e.keys, count))
 	wantNoOutbox(t, memory)
 	if rc.over != "" {
 		t.Errorf("two events of %s were on their way at once", rc.over)
@@ -297,9 +284,7 @@ func TestAHookThatGoesAwayWhileAnEventIsTaken(t *testing.T) {
 	q := r.queue("ops")
 	s, _ := q.take()
 	q.writeFailed(storetest.ErrInjected)
-	if err := q.attempt(t.Context(), s); err != nil {
-		t.Error(err)
-	}
+	must(t, q.attempt(t.Context(), s))
 	if n := r.status("ops").Pending; n != 1 || s.index < 0 || q.sending != 0 {
 		t.Errorf("%d wait, %d are being sent", n, q.sending)
 	}

@@ -36,11 +36,6 @@ func foldersOf(storage logical.Storage) (hooks, outboxes store.Folder) {
 	return store.NewFolder(storage, "webhook/"), store.NewFolder(storage, "outbox/")
 }
 
-// claimFoldersOf returns the folders in which claim.Codes keep what they store.
-func claimFoldersOf(storage logical.Storage) (stored, ends store.Folder) {
-	return store.NewFolder(storage, "claim/"), store.NewFolder(storage, "claimend/")
-}
-
 // rig is a Deliverer with all that it needs.
 type rig struct {
 	*Deliverer
@@ -83,8 +78,7 @@ func newRig(t *testing.T, change ...func(*Options)) *rig {
 func rigOn(t *testing.T, memory *storetest.Memory, c *clock.Manual, change ...func(*Options)) *rig {
 	t.Helper()
 	r := &rig{t: t, clock: c, memory: memory, faulty: storetest.NewFaulty(memory), logged: &lockedBuffer{}}
-	stored, ends := claimFoldersOf(r.faulty)
-	r.redeem = claim.New(stored, ends, c, rand.Reader)
+	r.redeem = claim.New(store.NewFolder(r.faulty, "claim/"), store.NewFolder(r.faulty, "claimend/"), c, rand.Reader)
 	hooks, outboxes := foldersOf(r.faulty)
 	r.options = Options{
 		Hooks: hooks, Outboxes: outboxes, Claims: r.redeem, Clock: c, Rand: rand.Reader,
@@ -108,18 +102,21 @@ func recovered(t *testing.T, memory *storetest.Memory, c *clock.Manual) *rig {
 }
 
 // withHook returns a running Deliverer with the webhook "ops", and its receiver.
-func withHook(t *testing.T, answer func(int, request, http.ResponseWriter, *http.Request)) (*rig, *receiver) {
+func withHook(t *testing.T, answer func(int, request, http.ResponseWriter, *http.Request), change ...func(*Hook)) (*rig, *receiver) {
 	r := newRig(t)
 	rc := newReceiver(t, r.clock, answer)
-	r.hook("ops", rc.URL)
+	r.hook("ops", rc.URL, change...)
 	return r, rc
 }
 
 // withHookThatIsDown is withHook with a receiver that fails until up is set.
-func withHookThatIsDown(t *testing.T) (r *rig, rc *receiver, up *atomic.Bool) {
-	r = newRig(t)
-	rc, up = newReceiverThatIsDown(t, r.clock)
-	r.hook("ops", rc.URL)
+func withHookThatIsDown(t *testing.T, change ...func(*Hook)) (r *rig, rc *receiver, up *atomic.Bool) {
+	up = &atomic.Bool{}
+	r, rc = withHook(t, func(_ int, _ request, w http.ResponseWriter, _ *http.Request) {
+		if !up.Load() {
+			w.WriteHeader(http.StatusBadGateway)
+		}
+	}, change...)
 	return r, rc, up
 }
 
@@ -160,9 +157,10 @@ func (r *rig) hook(name, url string, change ...func(*Hook)) *Hook {
 	return h
 }
 
-func (r *rig) update(name string, change func(*Hook)) {
+// update changes the webhook "ops".
+func (r *rig) update(change func(*Hook)) {
 	r.t.Helper()
-	_, err := r.Update(r.t.Context(), name, func(h *Hook) error {
+	_, err := r.Update(r.t.Context(), "ops", func(h *Hook) error {
 		change(h)
 		return nil
 	})
@@ -281,17 +279,6 @@ func newReceiver(t *testing.T, c *clock.Manual, answer func(int, request, http.R
 	return rc
 }
 
-// newReceiverThatIsDown returns a receiver that fails until up is set.
-func newReceiverThatIsDown(t *testing.T, c *clock.Manual) (rc *receiver, up *atomic.Bool) {
-	t.Helper()
-	up = &atomic.Bool{}
-	return newReceiver(t, c, func(_ int, _ request, w http.ResponseWriter, _ *http.Request) {
-		if !up.Load() {
-			w.WriteHeader(http.StatusBadGateway)
-		}
-	}), up
-}
-
 // away returns the URL of a receiver that hangs up on everybody.
 func away(t testing.TB) string {
 	t.Helper()
@@ -384,13 +371,6 @@ func checkInOrder(ids, keys []string, count int) error {
 	return nil
 }
 
-func wantInOrder(t *testing.T, ids, keys []string, count int) {
-	t.Helper()
-	if err := checkInOrder(ids, keys, count); err != nil {
-		t.Error(err)
-	}
-}
-
 func wantNoOutbox(t *testing.T, memory *storetest.Memory) {
 	t.Helper()
 	if left := memory.Paths("outbox/"); len(left) != 0 {
@@ -407,5 +387,13 @@ func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// equal checks a value. format describes it, with one verb.
+func equal[T comparable](t testing.TB, format string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf(format+", want %v", got, want)
 	}
 }

@@ -177,13 +177,9 @@ func TestNamesAndTLS(t *testing.T) {
 	}
 	r, _, _ = secured(t, known, nil)
 	r.hook("ops", "https://unknown.example/", func(h *Hook) { h.AllowPrivate = false })
-	if a := r.try("ops"); a.Failure != FailureDNS {
-		t.Errorf("an unknown name: %+v", a)
-	}
+	equal(t, "an unknown name: %q", r.try("ops").Failure, FailureDNS)
 	r.hook("ops", "https://other.example/", func(h *Hook) { h.AllowPrivate = false })
-	if a := r.try("ops"); a.Failure != FailureTLS {
-		t.Errorf("a certificate of another name: %+v", a)
-	}
+	equal(t, "a certificate of another name: %q", r.try("ops").Failure, FailureTLS)
 	r, _, _ = secured(t, known, nil)
 	r.hook("ops", "http://example.com/")
 	if a := r.try("ops"); a.Delivered() || a.Status != 400 {
@@ -193,9 +189,7 @@ func TestNamesAndTLS(t *testing.T) {
 	plain := newReceiver(t, r.clock, nil)
 	net.to = plain.Listener.Addr().String()
 	r.hook("ops", "", public443)
-	if a := r.try("ops"); a.Failure != FailureTLS {
-		t.Errorf("TLS to a plain server: %+v", a)
-	}
+	equal(t, "TLS to a plain server: %q", r.try("ops").Failure, FailureTLS)
 }
 
 func TestProxiesOfTheEnvironmentAreIgnored(t *testing.T) {

@@ -74,9 +74,7 @@ func TestAKeyThatIsKeptNowhereIsHandedOverOnce(t *testing.T) {
 	if c, err := r.redeem.Redeem(t.Context(), code, "", 0); err != nil || !bytes.Equal(c.Sealed, theKey) {
 		t.Errorf("redeemed %+v, %v", c, err)
 	}
-	if held := r.holds(); len(held) != 0 {
-		t.Errorf("the redeemed key is in %v", held)
-	}
+	equal(t, "the redeemed key is in %s", fmt.Sprint(r.holds()), "[]")
 	if c, err := r.redeem.Redeem(t.Context(), code, "", 0); !errors.Is(err, claim.ErrReused) || len(c.Sealed) != 0 {
 		t.Errorf("redeemed again: %+v, %v", c, err)
 	}
@@ -89,9 +87,7 @@ func TestAKeyThatIsKeptNowhereIsHandedOverOnce(t *testing.T) {
 // first codes never arrived, and their claim has ended.
 func TestAKeyThatIsDeliveredLateCanBeClaimed(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	claims, up := newReceiverThatIsDown(t, r.clock)
-	r.hook("claims", claims.URL, claimer)
+	r, claims, up := withHookThatIsDown(t, claimer)
 	r.enqueue(handover("k1", time.Hour))
 	for range 20 {
 		r.pass(time.Hour)
@@ -104,27 +100,20 @@ func TestAKeyThatIsDeliveredLateCanBeClaimed(t *testing.T) {
 	if c, err := r.redeem.Redeem(t.Context(), codeIn(all[len(all)-1]), "", 0); err != nil || !bytes.Equal(c.Sealed, theKey) {
 		t.Errorf("%+v, %v", c, err)
 	}
-	if held := r.holds(); len(held) != 0 {
-		t.Errorf("it is in %v", held)
-	}
+	equal(t, "the redeemed key is in %s", fmt.Sprint(r.holds()), "[]")
 }
 
 // TestARedeemedKeyIsNotKeptForMoreAttempts checks that a key is removed once it was
 // redeemed, even if the receiver's answer was lost and the event is sent again.
 func TestARedeemedKeyIsNotKeptForMoreAttempts(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	claims := newReceiver(t, r.clock, status(http.StatusBadGateway))
-	r.hook("claims", claims.URL, claimer)
+	r, claims := withHook(t, status(http.StatusBadGateway), claimer)
 	r.enqueue(handover("k1", 0))
 	r.pass(time.Minute)
-	if _, err := r.redeem.Redeem(t.Context(), codeIn(claims.requests()[0]), "", 0); err != nil {
-		t.Fatal(err)
-	}
+	_, err := r.redeem.Redeem(t.Context(), codeIn(claims.requests()[0]), "", 0)
+	must(t, err)
 	r.pass(time.Hour) // the third attempt is stored
-	if held := r.holds(); len(held) != 0 {
-		t.Errorf("it is in %v", held)
-	}
+	equal(t, "the redeemed key is in %s", fmt.Sprint(r.holds()), "[]")
 }
 
 // TestAKeyIsNotLostByAFailureOfAnyOperation lets the process end, or an operation fail, at
@@ -273,13 +262,11 @@ func TestWhoCanClaim(t *testing.T) {
 // claim is damaged.
 func TestADamagedClaimCostsItsCodeOnly(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	claims := newReceiver(t, r.clock, func(n int, _ request, w http.ResponseWriter, _ *http.Request) {
+	r, claims := withHook(t, func(n int, _ request, w http.ResponseWriter, _ *http.Request) {
 		if n == 1 {
 			w.WriteHeader(http.StatusBadGateway)
 		}
-	})
-	r.hook("claims", claims.URL, claimer)
+	}, claimer)
 	r.enqueue(handover("k1", 0), event("k1", 2))
 	r.quiet()
 	for _, path := range r.memory.Paths("claim/") {

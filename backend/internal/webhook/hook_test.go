@@ -166,21 +166,15 @@ func TestSecretsOverlap(t *testing.T) {
 		must(t, err)
 		return len(strings.Fields(s))
 	}
-	if n := signatures(start); n != 1 {
-		t.Errorf("%d signatures at first", n)
-	}
+	equal(t, "%d signatures at first", signatures(start), 1)
 	h.SetSecret(second, start, time.Hour)
 	h.SetSecret(second, start, time.Hour)
 	if n := signatures(start.Add(time.Hour - 1)); n != 2 || h.Secrets[0].Value != second {
 		t.Errorf("%d signatures inside the overlap", n)
 	}
-	if n := signatures(start.Add(time.Hour)); n != 1 {
-		t.Errorf("%d signatures after the overlap", n)
-	}
+	equal(t, "%d signatures after the overlap", signatures(start.Add(time.Hour)), 1)
 	h.SetSecret(aSecret(t), start, time.Hour)
-	if n := signatures(start); n != 3 {
-		t.Errorf("%d signatures inside two overlaps", n)
-	}
+	equal(t, "%d signatures inside two overlaps", signatures(start), 3)
 	h.SetSecret(first, start, 0)
 	if n := signatures(start); n != 1 || h.Secrets[0].Value != first {
 		t.Errorf("%d signatures after a change without overlap", n)

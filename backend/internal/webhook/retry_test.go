@@ -54,9 +54,7 @@ func TestRetriesFollowTheSchedule(t *testing.T) {
 func TestAReceiverOfClaimsThatIsBackGetsItsCodesSoon(t *testing.T) {
 	t.Parallel()
 	for _, count := range []int{1, 2, 300} { // with 300 keys, the webhook also pauses
-		r := newRig(t)
-		rc, up := newReceiverThatIsDown(t, r.clock)
-		r.hook("claims", rc.URL, claimer)
+		r, rc, up := withHookThatIsDown(t, claimer)
 		keys, events := keysAndEvents(count, 1)
 		r.enqueue(events...)
 		for _, away := range []time.Duration{20 * time.Second, 2 * time.Hour} {
@@ -69,7 +67,7 @@ func TestAReceiverOfClaimsThatIsBackGetsItsCodesSoon(t *testing.T) {
 			if took := r.clock.Elapsed() - at; took > claimRetry {
 				t.Errorf("%d keys, %s away: it took %s", count, away, took)
 			}
-			if got := len(rc.requests()) - before; got != len(keys) || r.status("claims").Pending != 0 {
+			if got := len(rc.requests()) - before; got != len(keys) || r.status("ops").Pending != 0 {
 				t.Errorf("%d keys, %s away: %d messages came", count, away, got)
 			}
 			for i := range events {
@@ -85,15 +83,13 @@ func TestAReceiverOfClaimsThatIsBackGetsItsCodesSoon(t *testing.T) {
 // respect Retry-After, and neither give an event up earlier nor disable the webhook.
 func TestRetriesOfClaimsLeaveTheScheduleAlone(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
 	var busy atomic.Bool
-	rc := newReceiver(t, r.clock, func(_ int, _ request, w http.ResponseWriter, _ *http.Request) {
+	r, rc := withHook(t, func(_ int, _ request, w http.ResponseWriter, _ *http.Request) {
 		if busy.Load() {
 			w.Header().Set("Retry-After", "3000")
 		}
 		w.WriteHeader(http.StatusInternalServerError)
-	})
-	r.hook("claims", rc.URL, claimer)
+	}, claimer)
 	counting := r.count()
 	r.enqueue(event("k1", 1))
 	r.pass(2 * time.Hour)
@@ -103,11 +99,11 @@ func TestRetriesOfClaimsLeaveTheScheduleAlone(t *testing.T) {
 	busy.Store(true)
 	r.pass(span - r.clock.Elapsed() - time.Minute)
 	all := rc.requests()
-	if last := len(all) - 1; all[last].at.Sub(all[last-1].at) < 3000*time.Second || r.status("claims").Pending != 1 {
-		t.Errorf("after %d attempts the last two came at %s and %s, and %d events wait", last+1, all[last-1].at, all[last].at, r.status("claims").Pending)
+	if last := len(all) - 1; all[last].at.Sub(all[last-1].at) < 3000*time.Second || r.status("ops").Pending != 1 {
+		t.Errorf("after %d attempts the last two came at %s and %s, and %d events wait", last+1, all[last-1].at, all[last].at, r.status("ops").Pending)
 	}
 	r.pass(1000 * time.Hour)
-	if s := r.status("claims"); s.Pending != 0 || s.Hook.Failed != 1 || s.Hook.Exhausted != 1 || !s.Hook.Enabled || r.clock.Elapsed() > span+span/5 {
+	if s := r.status("ops"); s.Pending != 0 || s.Hook.Failed != 1 || s.Hook.Exhausted != 1 || !s.Hook.Enabled || r.clock.Elapsed() > span+span/5 {
 		t.Errorf("after %s: %+v", r.clock.Elapsed(), s.Hook)
 	}
 	if c := counting.Total(); c.Put > 11 || c.Delete != 1 {
@@ -116,7 +112,7 @@ func TestRetriesOfClaimsLeaveTheScheduleAlone(t *testing.T) {
 	r.clock.Advance(500 * time.Hour)
 	r.enqueue(event("k1", 2)) // its first failure must not disable the webhook
 	r.pass(time.Minute)
-	if s := r.status("claims"); s.Pending != 1 || !s.Hook.Enabled {
+	if s := r.status("ops"); s.Pending != 1 || !s.Hook.Enabled {
 		t.Errorf("%d wait, %+v", s.Pending, s.Hook)
 	}
 }
@@ -138,12 +134,10 @@ func TestRepeatedFailureDisables(t *testing.T) {
 	before := len(rc.requests())
 	r.enqueue(event("k3", 1))
 	r.quiet()
-	if len(rc.requests()) != before {
-		t.Error("a disabled hook was sent something")
-	}
+	equal(t, "%d requests with the hook disabled", len(rc.requests()), before)
 	waited := s.Pending + 1
 	up.Store(true)
-	r.update("ops", func(h *Hook) { h.Enabled = true })
+	r.update(func(h *Hook) { h.Enabled = true })
 	r.quiet()
 	s = r.status("ops")
 	if s.Pending != 0 || len(rc.requests())-before != waited || !s.Hook.Enabled || s.Hook.DisabledReason != "" || !s.Hook.FailingSince.IsZero() {
@@ -185,9 +179,7 @@ func TestTimeWithoutEventsIsNoFailure(t *testing.T) {
 	}
 	up.Store(true)
 	r.pass(time.Hour)
-	if s := r.status("ops"); s.Pending != 0 {
-		t.Errorf("%d wait", s.Pending)
-	}
+	equal(t, "%d wait", r.status("ops").Pending, 0)
 }
 
 func TestGoneDisables(t *testing.T) {
@@ -209,12 +201,10 @@ func TestGoneDisables(t *testing.T) {
 	gone.Store(false)
 	next := recovered(t, r.memory.Clone(), r.clock)
 	next.quiet()
-	if len(rc.requests()) != 1 {
-		t.Error("a disabled hook was sent something")
-	}
-	next.update("ops", func(h *Hook) { h.Enabled = true })
+	equal(t, "%d requests with the hook disabled", len(rc.requests()), 1)
+	next.update(func(h *Hook) { h.Enabled = true })
 	next.quiet()
-	wantInOrder(t, rc.firsts(), []string{"k1"}, 2)
+	must(t, checkInOrder(rc.firsts(), []string{"k1"}, 2))
 }
 
 // TestRetryAfterHoldsUpTheHook checks that a Retry-After header delays all events of the
@@ -286,7 +276,7 @@ func TestAReceiverThatIsDownCostsLittleAndIsFoundAgain(t *testing.T) {
 	if took := r.clock.Elapsed() - at; took > maxPause+maxPause/5 {
 		t.Errorf("it took %s to find it again", took)
 	}
-	wantInOrder(t, rc.ids()[down:], keys, 2)
+	must(t, checkInOrder(rc.ids()[down:], keys, 2))
 	if s := r.status("ops"); s.Pending != 0 || !s.Hook.FailingSince.IsZero() || s.Failures != 0 {
 		t.Errorf("%+v", s)
 	}
@@ -319,7 +309,7 @@ func TestNoEventIsGivenUpOnEarly(t *testing.T) {
 	up.Store(true)
 	before := len(rc.requests())
 	r.pass(40 * time.Hour)
-	wantInOrder(t, rc.ids()[before:], keys, 1)
+	must(t, checkInOrder(rc.ids()[before:], keys, 1))
 }
 
 // TestAClockThatIsSetBackDelaysLittle checks that no attempt comes later than the schedule
@@ -346,7 +336,7 @@ func TestAFailureThatIsOverIsNotReadAgain(t *testing.T) {
 	r, _, up := withHookThatIsDown(t)
 	r.enqueue(event("k1", 1))
 	r.quiet()
-	r.update("ops", func(h *Hook) { h.Events = []string{"version.*"} })
+	r.update(func(h *Hook) { h.Events = []string{"version.*"} })
 	up.Store(true)
 	r.pass(time.Hour)
 	if s := r.status("ops"); s.Pending != 0 || !s.Hook.FailingSince.IsZero() {

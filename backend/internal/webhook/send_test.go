@@ -33,7 +33,7 @@ func TestMessagesFollowTheSpecification(t *testing.T) {
 	h := r.hook("ops", rc.URL+"/in?a=b")
 	first := h.Secrets[0].Value
 	second := aSecret(t)
-	r.update("ops", func(h *Hook) { h.SetSecret(second, r.clock.Now(), time.Hour) })
+	r.update(func(h *Hook) { h.SetSecret(second, r.clock.Now(), time.Hour) })
 	r.enqueue(event("k1", 1))
 	r.quiet()
 	r.clock.Advance(time.Hour)
@@ -182,9 +182,7 @@ func TestAnswers(t *testing.T) {
 			if a.Failure != test.failure || a.Status != test.status {
 				t.Errorf("%q, status %d", a.Failure, a.Status)
 			}
-			if n := len(rc.requests()); n != 1 {
-				t.Errorf("%d requests", n)
-			}
+			equal(t, "%d requests", len(rc.requests()), 1)
 		})
 	}
 	t.Cleanup(func() {
@@ -205,9 +203,7 @@ func TestNoConnection(t *testing.T) {
 	address := listener.Addr().String()
 	must(t, listener.Close())
 	r.hook("ops", "http://"+address)
-	if a := r.try("ops"); a.Failure != FailureConnect {
-		t.Errorf("%q", a.Failure)
-	}
+	equal(t, "the failure is %q", r.try("ops").Failure, FailureConnect)
 }
 
 // TestASlowReceiverTimesOut checks that an attempt takes 15 seconds at most if the receiver

@@ -64,18 +64,12 @@ func TestAHookThatCannotBeReadHoldsNothingUp(t *testing.T) {
 			if s := r.status("bad"); s.Hook != nil || s.Unreadable == nil {
 				t.Errorf("%+v", s)
 			}
-			if n := len(r.queue("bad").byID["k1"].seqs); n != 2 {
-				t.Errorf("%d wait", n)
-			}
-			if n := len(bad.requests()); n != 0 {
-				t.Errorf("it was told of %d events", n)
-			}
+			equal(t, "%d wait", len(r.queue("bad").byID["k1"].seqs), 2)
+			equal(t, "it was told of %d events", len(bad.requests()), 0)
 			// It is tried again later, and costs nothing in between.
 			tries := r.faulty.Failed()
 			for range 3 {
-				if err := r.Recover(t.Context()); err != nil {
-					t.Error(err)
-				}
+				must(t, r.Recover(t.Context()))
 			}
 			if r.faulty.Failed() != tries {
 				t.Error("it is read at each recovery")
@@ -114,9 +108,7 @@ func TestWhatOneAsksForIsReadAgainAtOnce(t *testing.T) {
 			r.faulty.Inject(unreadable("webhook/ops"))
 			r.enqueue(event("k1", 1))
 			r.faulty.Heal()
-			if err := ask(r); err != nil {
-				t.Error(err)
-			}
+			must(t, ask(r))
 			if s, err := r.Status(t.Context(), "ops"); name == "delete" {
 				if !errors.Is(err, ErrNoHook) || r.memory.Len() != 0 {
 					t.Errorf("after the deletion: %v, left %v", err, r.memory.Paths(""))
@@ -139,9 +131,7 @@ func TestRequestsDoNotPutOffTheNextAttempt(t *testing.T) {
 			t.Errorf("%q, %v", why, err)
 		}
 	}
-	if n := r.faulty.Failed(); n != 7 {
-		t.Errorf("it was read %d times, want once to load it and once for each request", n)
-	}
+	equal(t, "it was read %d times, want once to load it and once for each request", r.faulty.Failed(), 7)
 	r.faulty.Heal()
 	r.clock.Advance(minReread)
 	must(t, r.Recover(t.Context()))
@@ -171,9 +161,7 @@ func TestAHookOfANewerPluginIsToldLater(t *testing.T) {
 		old.enqueue(event("k1", seq))
 	}
 	old.pass(time.Hour)
-	if n := len(memory.Paths("outbox/ops/")); n != 3 {
-		t.Errorf("%d events are kept", n)
-	}
+	equal(t, "%d events are kept", len(memory.Paths("outbox/ops/")), 3)
 	old.halt()
 	must(t, hooks.PutRaw(t.Context(), "ops", stored))
 	next := recovered(t, memory, c)
@@ -256,23 +244,19 @@ func TestAnOutboxEntryThatCannotBeReadHoldsUpItsKeyOnly(t *testing.T) {
 // outbox cannot be read.
 func TestStorageThatIsDownIsNotAskedForEachEvent(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rc := newReceiver(t, r.clock, status(http.StatusOK))
-	r.hook("down", rc.URL, func(h *Hook) { h.Enabled = false })
+	r, rc := withHook(t, status(http.StatusOK), func(h *Hook) { h.Enabled = false })
 	for i := range 50 {
 		r.enqueue(event(fmt.Sprintf("k%d", i), 1))
 	}
 	r.faulty.Inject(storetest.Fault{At: 1, Rest: true, Only: func(op storetest.Op) bool { return strings.HasPrefix(op.Path, "outbox/") }})
-	r.update("down", func(h *Hook) { h.Enabled = true })
+	r.update(func(h *Hook) { h.Enabled = true })
 	r.pass(10 * time.Minute)
 	if n := r.faulty.Failed(); n > 20*defaultParallel {
 		t.Errorf("%d operations in ten minutes", n)
 	}
 	r.faulty.Heal()
 	r.pass(time.Hour)
-	if n := len(rc.firsts()); n != 50 {
-		t.Errorf("%d events came", n)
-	}
+	equal(t, "%d events came", len(rc.firsts()), 50)
 }
 
 // TestLoadingSurvivesAnyFailure checks that no event is lost if webhooks cannot be read at

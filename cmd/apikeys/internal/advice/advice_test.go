@@ -11,10 +11,11 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/engine"
 )
 
+var now = time.Date(2026, 1, 5, 12, 0, 0, 0, time.UTC)
+
 // TestExplainNamesTheCauseAndTheCommand checks what is said about keys whose clients are refused, were
 // refused, or will be.
 func TestExplainNamesTheCauseAndTheCommand(t *testing.T) {
-	now := time.Date(2026, 1, 5, 12, 0, 0, 0, time.UTC)
 	alice := engine.Decision{By: "userpass-alice", Time: now.Add(-time.Hour), Reason: "unpaid invoice"}
 	helps := func(help string) engine.Remedy { return engine.Remedy{Help: help, Period: 24 * 3600} }
 	lapsed := engine.Remedy{Help: engine.Extend, Period: 24 * 3600, Attention: engine.AttentionNow}
@@ -114,7 +115,6 @@ func TestExplainNamesTheCauseAndTheCommand(t *testing.T) {
 // TestOfALeakSomebodyMustHear checks that of two refusals with the same command, the one of a leaked key
 // is named.
 func TestOfALeakSomebodyMustHear(t *testing.T) {
-	now := time.Date(2026, 1, 5, 12, 0, 0, 0, time.UTC)
 	a := &Advisor{Commands: Commands{Mount: "apikeys"}, Now: func() time.Time { return now }}
 	one := func(ago time.Duration) engine.Refusal {
 		return engine.Refusal{Count: 1, Last: now.Add(-ago), Standing: new(true), Version: 1, Remedy: engine.Remedy{Help: engine.HandOver}}
@@ -127,7 +127,6 @@ func TestOfALeakSomebodyMustHear(t *testing.T) {
 
 // TestTheOverlapIsThatOfThePastedVersion checks which of two old versions why names.
 func TestTheOverlapIsThatOfThePastedVersion(t *testing.T) {
-	now := time.Date(2026, 1, 5, 12, 0, 0, 0, time.UTC)
 	a := &Advisor{Commands: Commands{Mount: "apikeys"}, Now: func() time.Time { return now }}
 	k := &engine.KeyDetail{Versions: []engine.Version{
 		{Number: 4, State: "active"}, {Number: 3, State: "retiring", Until: now.Add(20 * time.Hour)}, {Number: 2, State: "retiring", Until: now.Add(time.Minute)},
@@ -165,7 +164,6 @@ func TestACommandIsSafeToPaste(t *testing.T) {
 // TestARolloverThatHasFailedIsUrgentNow checks that a failed rollover is urgent without a
 // time by which somebody is needed, because its deadline is over.
 func TestARolloverThatHasFailedIsUrgentNow(t *testing.T) {
-	now := time.Date(2026, 1, 5, 12, 0, 0, 0, time.UTC)
 	a := &Advisor{Commands: Commands{Mount: "apikeys"}, Now: func() time.Time { return now }}
 	for health, clients := range map[string]string{"failed": engine.ClientsRefused, "at_risk": engine.ClientsLate} {
 		for _, old := range []bool{false, true} { // an old engine answers no clients
@@ -189,7 +187,6 @@ func TestARolloverThatHasFailedIsUrgentNow(t *testing.T) {
 // has only stalled also comes early if its deadline is near. What is over has no time by which
 // somebody is needed.
 func TestWhatRefusesAClientSoonestStandsFirst(t *testing.T) {
-	now := time.Date(2026, 1, 5, 12, 0, 0, 0, time.UTC)
 	a := &Advisor{Commands: Commands{Mount: "apikeys"}, Now: func() time.Time { return now }}
 	var all []Finding
 	for _, r := range []struct {

@@ -114,7 +114,6 @@ func (c *crowd) add(n int, name, health string, left time.Duration) {
 func TestWhatEndsFirstIsNamedAmongAnyNumberOfRollovers(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
-	now := time.Date(2026, 1, 5, 12, 0, 0, 0, time.UTC)
 	for name, tt := range map[string]struct {
 		fill   func(c *crowd)
 		before int    // findings that stand before the one that is about to end

@@ -19,6 +19,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -158,9 +159,8 @@ func (b *bench) metrics() string {
 	must(b.t, err)
 	var text strings.Builder
 	for _, family := range families {
-		if _, err := expfmt.MetricFamilyToText(&text, family); err != nil {
-			b.t.Fatal(err)
-		}
+		_, err := expfmt.MetricFamilyToText(&text, family)
+		must(b.t, err)
 	}
 	return text.String()
 }
@@ -296,7 +296,9 @@ func TestOnlyWhatGitHubHasSignedIsRead(t *testing.T) {
 		{"1 MB of a stranger", githubtest.New(t, "current").Message("/", huge[:1<<20]), 401, resultUnsigned},
 		{"too much, as it says", b.github.Message("/", huge), 413, resultMalformed},
 		{"too much, without a length", func() *http.Request { r := b.github.Message("/", huge); r.ContentLength = -1; return r }(), 413, resultMalformed},
-		{"a body that is cut off", signed(func(r *http.Request) { r.Body = io.NopCloser(io.MultiReader(strings.NewReader("["), cut{})) }), 400, resultMalformed},
+		{"a body that is cut off", signed(func(r *http.Request) {
+			r.Body = io.NopCloser(io.MultiReader(strings.NewReader("["), iotest.ErrReader(io.ErrUnexpectedEOF)))
+		}), 400, resultMalformed},
 		{"binary", b.github.Message("/", "\x00\x01\xff"), 400, resultMalformed},
 		{"nothing", b.github.Message("/", ""), 400, resultMalformed},
 		{"null", b.github.Message("/", "null"), 400, resultMalformed},
@@ -325,11 +327,6 @@ func TestOnlyWhatGitHubHasSignedIsRead(t *testing.T) {
 		t.Errorf("an empty list: %d %s", w.Code, w.Body)
 	}
 }
-
-// cut is a connection that breaks.
-type cut struct{}
-
-func (cut) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
 func count(metrics, result string) (n int) {
 	_, rest, _ := strings.Cut(metrics, `apikeys_gateway_leak_messages_total{result="`+result+`"} `)
@@ -446,10 +443,7 @@ func TestALeakIsReportedThoughGitHubHangsUp(t *testing.T) {
 func TestStrangersCannotFillTheMemory(t *testing.T) {
 	t.Parallel()
 	b := newBench(t)
-	handler, ok := b.handler.(*receiver)
-	if !ok {
-		t.Fatal("another handler")
-	}
+	handler, _ := b.handler.(*receiver)
 	handler.unverified.Store(maxUnverified - 1)
 	if w := b.send(b.github.Message("/", "[ ]")); w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" {
 		t.Errorf("with no room: %d", w.Code)

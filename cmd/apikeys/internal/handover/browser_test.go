@@ -35,26 +35,20 @@ type site struct {
 
 func newSite(t *testing.T) *site {
 	t.Helper()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	engine, s := harness.StartEmbedded(t), &site{t: t}
 	s.places.Store(&verifierhttp.Places{Bearer: true})
 	customers, err := vaultclient.New(vaultclient.Config{Address: engine.Addr, Auth: vaultclient.Anonymous{}})
-	must(err)
+	must(t, err)
 	s.operator, err = vaultclient.New(vaultclient.Config{Address: engine.Addr, Auth: vaultclient.Token(engine.RootToken)})
-	must(err)
+	must(t, err)
 	server := httptest.NewUnstartedServer(nil)
 	origin := "http://" + server.Listener.Addr().String()
 	s.public, err = ParseURL(origin + "/keys")
-	must(err)
+	must(t, err)
 	client, err := ParseClientURL("https://example.com/downloads/of/our/company/vault_apikeys-0.2.0-py3-none-any.whl")
-	must(err)
+	must(t, err)
 	example, err := ParseExampleURL(origin + "/api?page[size]=1&all=$1")
-	must(err)
+	must(t, err)
 	page := Handler(Config{
 		Public: s.public, Client: client, Provider: "Example <Trading>", Contact: "api@example.com", Example: example,
 		Places: func() verifierhttp.Places { return *s.places.Load() }, Vault: customers, Log: slog.New(slog.DiscardHandler),
@@ -91,9 +85,7 @@ func newSite(t *testing.T) *site {
 func (s *site) write(route string, body map[string]any) map[string]any {
 	s.t.Helper()
 	answer := map[string]any{}
-	if err := s.operator.Write(s.t.Context(), route, body, &answer); err != nil {
-		s.t.Fatal(err)
-	}
+	must(s.t, s.operator.Write(s.t.Context(), route, body, &answer))
 	return answer
 }
 

@@ -38,9 +38,7 @@ func fromHeader(r *http.Request) netip.Addr {
 func TestCustomersReachFourPathsOfVault(t *testing.T) {
 	t.Parallel()
 	public, err := ParseURL("https://Keys.example.com:443/fetch") // browsers write it otherwise
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	v := &vault{}
 	var log bytes.Buffer
 	handler := Handler(Config{Public: public, Vault: v, Address: fromHeader, Log: slog.New(slog.NewTextHandler(&log, nil))})
@@ -104,25 +102,23 @@ func TestOneAddressCannotUseUpTheLimitOfAll(t *testing.T) {
 			handler.ServeHTTP(answer, request)
 			return answer.Code
 		}
-		answered := 0
-		for range 10 * atOnce {
-			if ask("192.0.2.7") == http.StatusOK {
-				answered++
+		// flood returns how many requests are answered of too many, which come from these addresses.
+		flood := func(from func(i int) string) (answered int) {
+			for i := range 10 * atOnce {
+				if ask(from(i)) == http.StatusOK {
+					answered++
+				}
 			}
+			return answered
 		}
-		if answered < atOnce || answered > 5*atOnce {
+		if answered := flood(func(int) string { return "192.0.2.7" }); answered < atOnce || answered > 5*atOnce {
 			t.Errorf("%d of %d requests from one address were answered", answered, 10*atOnce)
 		}
 		if status := ask("192.0.2.8"); status != http.StatusOK {
 			t.Errorf("another address is answered %d", status)
 		}
-		answered = 0
-		for i := range 10 * atOnce { // a customer of a provider has so many addresses
-			if ask(fmt.Sprintf("2001:db8:1:2::%x", i+1)) == http.StatusOK {
-				answered++
-			}
-		}
-		if answered > 5*atOnce {
+		// A customer of a provider has so many addresses.
+		if answered := flood(func(i int) string { return fmt.Sprintf("2001:db8:1:2::%x", i+1) }); answered > 5*atOnce {
 			t.Errorf("%d of %d requests from one IPv6 network were answered", answered, 10*atOnce)
 		}
 	})
@@ -140,9 +136,8 @@ func TestThePageSaysHowToGetTheClient(t *testing.T) {
 		var client *url.URL
 		if address != "" {
 			var err error
-			if client, err = ParseClientURL(address); err != nil {
-				t.Fatal(err)
-			}
+			client, err = ParseClientURL(address)
+			must(t, err)
 		}
 		answer := httptest.NewRecorder()
 		Handler(Config{Public: &url.URL{Path: "/"}, Client: client}).ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/", nil))
@@ -167,10 +162,19 @@ func TestThePublicAddress(t *testing.T) {
 		"https://keys.example.com:": "https://keys.example.com/", "https://[2001:DB8:0:0::1]:443": "https://[2001:db8::1]/", "http://[::1]:8080": "http://[::1]:8080/",
 		"https://:443": "", "https://*.example.com": "", "https://keys.example.com:65536": "", "https://a\u0338\u200b\u200d.example.com": "",
 		"": "", "keys.example.com": "", "http://keys.example.com": "", "https://keys.example.com/#x": "", "https://a:b@keys.example.com": "",
+		"https://a.example/x": "https://a.example/x/", "http://localhost:1/": "http://localhost:1/", "ftp://a.example/": "", "javascript://a.example/": "", "https://a.example/#": "",
 	} {
 		got, err := ParseURL(text)
 		if (err == nil) != (want != "") || err == nil && got.String() != want {
 			t.Errorf("%q: %v, %v", text, got, err)
 		}
+	}
+}
+
+// must ends the test if there is an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -61,8 +61,6 @@ func TestOtherCellsAreReadWithoutTheirProtection(t *testing.T) {
 		if row.Line == 3 {
 			want = []string{"'s-Hertogenbosch", digest, "2026-01-31T00:00:00Z", ""}
 		}
-		if !slices.Equal(got, want) {
-			t.Errorf("%q, want %q", got, want)
-		}
+		wantTexts(t, "the cells", got, want...)
 	}
 }

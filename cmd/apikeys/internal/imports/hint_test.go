@@ -3,7 +3,6 @@
 package imports
 
 import (
-	"slices"
 	"strings"
 	"testing"
 )
@@ -57,9 +56,7 @@ func TestColumnsThatAreNotFoundAreNamed(t *testing.T) {
 		}
 	}
 	// A -map like the proposed one works.
-	if got := read(t, "Ref;Geheimwort, neu\nacme;"+key+"1\n", Options{Columns: map[string]string{FieldName: "Ref", FieldKey: "Geheimwort neu"}}); !slices.Equal(got, []string{"acme=1"}) {
-		t.Error(got)
-	}
+	wantTexts(t, "with -map", read(t, "Ref;Geheimwort, neu\nacme;"+key+"1\n", Options{Columns: map[string]string{FieldName: "Ref", FieldKey: "Geheimwort neu"}}), "acme=1")
 }
 
 // TestWhatIsTakenFromWhichColumnIsSaid checks the lists of columns that are read, not
@@ -67,13 +64,10 @@ func TestColumnsThatAreNotFoundAreNamed(t *testing.T) {
 func TestWhatIsTakenFromWhichColumnIsSaid(t *testing.T) {
 	t.Parallel()
 	f, _ := rowsOf(t, "Notes,Key,Name,key,Notes\nx,"+key+"1,acme,y,z\n", Options{Columns: map[string]string{FieldRole: "", FieldContact: "Mail"}, Metadata: []string{"Plan"}})
-	for _, tt := range []struct{ got, want []string }{
-		{f.Taken, []string{`name from "Name"`, `key from "Key"`}}, {f.Unused, []string{"Notes", "Notes"}}, {f.Twice, []string{"key"}}, {f.Missing, []string{"Plan", "Mail"}},
-	} {
-		if !slices.Equal(tt.got, tt.want) {
-			t.Errorf("%q, want %q", tt.got, tt.want)
-		}
-	}
+	wantTexts(t, "taken", f.Taken, `name from "Name"`, `key from "Key"`)
+	wantTexts(t, "unused", f.Unused, "Notes", "Notes")
+	wantTexts(t, "twice", f.Twice, "key")
+	wantTexts(t, "missing", f.Missing, "Plan", "Mail")
 }
 
 // TestRowsSayWhichOthersTheyAreLike checks that all rows which share a name or a key are
@@ -91,9 +85,7 @@ func TestRowsSayWhichOthersTheyAreLike(t *testing.T) {
 		"11: the key is also in row 12: keep it only for the customer to whom it belongs", "12: the key is also in row 11: keep it only for the customer to whom it belongs",
 		"e=7",
 	}
-	if !slices.Equal(got, want) {
-		t.Errorf("%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
-	}
+	wantTexts(t, "the rows", got, want...)
 	for n, want := range map[int]string{1: "row 1", 2: "rows 1 and 2", 5: "rows 1, 2, 3, 4 and 5", 6: "rows 1, 2, 3, 4, 5 and others"} {
 		if got := rowsText("row", []int{1, 2, 3, 4, 5, 6}[:n]); got != want {
 			t.Errorf("%s, want %s", got, want)

@@ -70,6 +70,13 @@ func read(t *testing.T, text string, o Options) []string {
 	return rows
 }
 
+func wantTexts(t *testing.T, what string, got []string, want ...string) {
+	t.Helper()
+	if !slices.Equal(got, want) {
+		t.Errorf("%s:\n%q, want\n%q", what, got, want)
+	}
+}
+
 // TestFilesAsPeopleHaveThem reads small files in all forms, with and without faults.
 func TestFilesAsPeopleHaveThem(t *testing.T) {
 	t.Parallel()
@@ -133,9 +140,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 			"3: the key is an error of a spreadsheet: take it from the first export", "4: the key is an error of a spreadsheet: take it from the first export"}},
 		"a time that nobody can tell": {"name,key,expires\nacme," + key + "1,03/04/26\n", Options{}, []string{"2: the date in the column expires may begin with the day or with the month: say -dates=dmy or -dates=mdy, or write it as 2026-12-31"}},
 	} {
-		if got := read(t, tt.text, tt.o); !slices.Equal(got, tt.want) {
-			t.Errorf("%s:\n%q, want\n%q", name, got, tt.want)
-		}
+		wantTexts(t, name, read(t, tt.text, tt.o), tt.want...)
 	}
 }
 
@@ -180,9 +185,7 @@ func TestStrayQuotesMakeNoNameOfAKey(t *testing.T) {
 				t.Errorf("%s: line %d shows a key, or has no fault: %+v", name, row.Line, row)
 			}
 		}
-		if !slices.Equal(names, tt.names) {
-			t.Errorf("%s: the names are %q, want %q", name, names, tt.names)
-		}
+		wantTexts(t, name, names, tt.names...)
 	}
 }
 
@@ -206,18 +209,14 @@ func TestDigestsAreNotTakenForKeys(t *testing.T) {
 			t.Errorf("%s: %v, %v", text, f, err)
 		}
 	}
-	if got := read(t, "name,key\na,"+digest+"\n", Options{Columns: map[string]string{FieldDigest: "key"}}); !slices.Equal(got, []string{"a=" + digest}) {
-		t.Error(got)
-	}
+	wantTexts(t, "with -map", read(t, "name,key\na,"+digest+"\n", Options{Columns: map[string]string{FieldDigest: "key"}}), "a="+digest)
 }
 
 func TestWhatARowCanHave(t *testing.T) {
 	t.Parallel()
 	f, rows := rowsOf(t, "Name,Key,E-Mail,Created,Active,Plan,Scopes,Notes,Kunden Nr.\n\"Super Mega Co., Ltd.\","+key+"1,a@b.example,2021-05-31,no,gold,read write,x,47\n",
 		Options{Role: "partner", Metadata: []string{"Plan", "Kunden Nr"}})
-	if !slices.Equal(f.Unused, []string{"Notes"}) {
-		t.Errorf("unused are %q", f.Unused)
-	}
+	wantTexts(t, "unused", f.Unused, "Notes")
 	for _, row := range rows {
 		got, err := json.Marshal(row.Item)
 		want := `{"custom_metadata":{"Plan":"gold","contact":"a@b.example","kunden-nr":"47","original_name":"Super Mega Co., Ltd."},"enabled":false,"import_created_time":"2021-05-31T00:00:00Z",` +

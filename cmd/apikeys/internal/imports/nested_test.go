@@ -80,9 +80,7 @@ func TestExportsOfKong(t *testing.T) {
 			}
 		}
 	}
-	if got := read(t, export("3600"), Options{Columns: map[string]string{FieldExpires: ""}}); !slices.Equal(got, []string{"acme=1"}) {
-		t.Errorf("a ttl that does not count: %q", got)
-	}
+	wantTexts(t, "a ttl that does not count", read(t, export("3600"), Options{Columns: map[string]string{FieldExpires: ""}}), "acme=1")
 	if got := read(t, "consumer,key,ttl\nacme,"+key+"1,3600\nb,"+key+"2,2027-01-01 00:00:00+00\n", Options{}); len(got) != 2 || !strings.HasPrefix(got[0], "2: the column ttl has") || got[1] != "b=2" {
 		t.Errorf("a table of the database: %q", got)
 	}

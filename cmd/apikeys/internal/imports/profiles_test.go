@@ -86,9 +86,8 @@ func TestListsOfScopesAreReadAsTheyAreWritten(t *testing.T) {
 		"{}": "a", "[]": "a", "null": "a", "All": "a", `["x:read", "y"]`: "a [x:read y]", "['x', 'y']": "a [x y]", "{x,y}": "a [x y]", "x y": "a [x y]",
 		`{"x:read","y"}`: "a [x:read y]", `{"admin": false}`: "a scopes: they must be a list, and not names with values",
 	} {
-		if _, got := items(t, "name\tkey\tpermissions\na\t"+key+"1\t"+cell+"\n", Options{}, "scopes"); !slices.Equal(got, []string{want}) {
-			t.Errorf("%s: %q, want %q", cell, got, want)
-		}
+		_, got := items(t, "name\tkey\tpermissions\na\t"+key+"1\t"+cell+"\n", Options{}, "scopes")
+		wantTexts(t, cell, got, want)
 	}
 }
 

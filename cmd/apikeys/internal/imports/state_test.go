@@ -67,9 +67,8 @@ func TestDatesBlockCustomers(t *testing.T) {
 	}
 	// A key that ends earlier than its customer is blocked ends then.
 	for text, want := range map[string]string{"2026-12-31,2026-08-01": "unsaid 2026-08-01T00:00:00Z", "2026-07-31,2026-08-01": "unsaid 2026-07-31T23:59:59Z"} {
-		if _, got := standing(t, "name,key,expires,deleted_at\na,"+key+"1,"+text+"\n", nil); !slices.Equal(got, []string{want}) {
-			t.Errorf("%s: %q, want %q", text, got, want)
-		}
+		_, got := standing(t, "name,key,expires,deleted_at\na,"+key+"1,"+text+"\n", nil)
+		wantTexts(t, text, got, want)
 	}
 }
 
@@ -82,9 +81,8 @@ func TestKeysWithoutAnEndDoNotEnd(t *testing.T) {
 		"infinity": "unsaid", "Unbegrenzt": "unsaid", "": "unsaid", "1970-01-01": none, "1970-01-01T00:00:00Z": none, "1899-12-30": none,
 		"2025-12-31": "unsaid 2025-12-31T23:59:59Z", "gold": "the date in the column expires cannot be read: write it as 2026-12-31",
 	} {
-		if _, got := standing(t, "name,key,created,expires\na,"+key+"1,-,"+cell+"\n", nil); !slices.Equal(got, []string{want}) {
-			t.Errorf("%q: %q, want %q", cell, got, want)
-		}
+		_, got := standing(t, "name,key,created,expires\na,"+key+"1,-,"+cell+"\n", nil)
+		wantTexts(t, cell, got, want)
 	}
 }
 
@@ -93,9 +91,8 @@ func TestAnswersOfManyPrograms(t *testing.T) {
 	t.Parallel()
 	for want, cells := range map[string]string{"enabled": "J j ja on ON -1 1 1.0 Y TRUE", "blocked": "N nein off 0 0.0 FALSE"} {
 		for _, cell := range strings.Fields(cells) {
-			if _, got := standing(t, "name,key,Aktiv\na,"+key+"1,"+cell+"\n", nil); !slices.Equal(got, []string{want}) {
-				t.Errorf("%q: %q, want %q", cell, got, want)
-			}
+			_, got := standing(t, "name,key,Aktiv\na,"+key+"1,"+cell+"\n", nil)
+			wantTexts(t, cell, got, want)
 		}
 	}
 }
@@ -139,9 +136,8 @@ func TestNoColumnHidesAnother(t *testing.T) {
 		for i, cells := range tt.rows {
 			text += fmt.Sprintf("c%d,%s%d,%s\n", i, key, i, cells)
 		}
-		if _, got := standing(t, text, tt.columns); !slices.Equal(got, tt.want) {
-			t.Errorf("%s: %q, want %q", name, got, tt.want)
-		}
+		_, got := standing(t, text, tt.columns)
+		wantTexts(t, name, got, tt.want...)
 	}
 }
 
@@ -156,9 +152,7 @@ func TestEntriesWithoutEmptyFields(t *testing.T) {
 			text = "[" + text + "]"
 		}
 		f, got := standing(t, text, map[string]string{FieldContact: "plan"})
-		if want := []string{"unsaid", "blocked", "unsaid", "unsaid"}; !slices.Equal(got, want) {
-			t.Errorf("%q, want %q", got, want)
-		}
+		wantTexts(t, text, got, "unsaid", "blocked", "unsaid", "unsaid")
 		if want := []string{"accountStatus", "lockedAt"}; !slices.Equal(f.Status, want) || f.StatusMap() != "enabled=accountStatus,disabled=revokedAt,disabled=lockedAt" {
 			t.Errorf("asked about %q with %q", f.Status, f.StatusMap())
 		}

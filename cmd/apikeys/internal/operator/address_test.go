@@ -47,9 +47,6 @@ func TestWhereVaultMayBe(t *testing.T) {
 func TestTheDevServerHasOneMount(t *testing.T) {
 	newOffice(t)
 	for _, command := range []string{"keys -mount=other", "doctor -mount=other"} {
-		code, _, errs := typed(command, "")
-		if code == exitOK || strings.Contains(errs, "does not answer") || !strings.Contains(errs, "only the API keys engine, at apikeys/") || !strings.Contains(errs, "with -mount") {
-			t.Errorf("%s: exit %d: %s", command, code, errs)
-		}
+		try(t, command).exits(exitFailed).omits("does not answer").warns("only the API keys engine, at apikeys/", "with -mount")
 	}
 }

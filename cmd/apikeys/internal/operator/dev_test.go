@@ -49,9 +49,7 @@ func TestTheCommandsThatDevPrintsWork(t *testing.T) {
 		t.Errorf("%s\nanswered %v:\n%s", &script, err, out)
 	}
 	stop()
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
+	must(t, <-ended)
 }
 
 // TestDevLeavesProductionAlone gives `apikeys dev` the configuration of a real gateway, and mistakes.
@@ -111,9 +109,7 @@ func TestDevLeavesProductionAlone(t *testing.T) {
 		t.Errorf("the imported key gets %s, with the scopes %q", resp.Status, got)
 	}
 	stop()
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
+	must(t, <-ended)
 	if _, err := os.Stat(cache); err == nil || asked.Load() {
 		t.Errorf("the cache file was written (%t), or Vault was asked (%t)", err == nil, asked.Load())
 	}

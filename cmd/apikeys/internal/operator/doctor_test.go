@@ -171,9 +171,7 @@ func TestAnOlderPluginDeniesNoIncident(t *testing.T) {
 	vault(t, world)
 	try(t, "doctor").omits("no incident").prints("Not checked: incidents: the plugin on the server is older than this command")
 	for _, line := range []string{"incident show", "incident show leak"} {
-		if code, out, errs := typed(line, ""); code == exitOK || !strings.Contains(errs, "the plugin on the server is older than this command") {
-			t.Errorf("%s: exit %d, %s\n%s", line, code, errs, out)
-		}
+		try(t, line).exits(exitFailed).warns("the plugin on the server is older than this command")
 	}
 	world["refusals"] = object{"keys": []any{}, "known_since": ago(time.Hour)}
 	try(t, "doctor").prints("no incident waits for a decision")

@@ -3,7 +3,6 @@
 package operator
 
 import (
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -34,10 +33,7 @@ func TestAMailingHasTheEndThatCounts(t *testing.T) {
 func TestNoNameIsNoMailing(t *testing.T) {
 	vault(t, nil)
 	for _, args := range [][]string{{""}, {"\r"}, {" ", ""}} {
-		var errs strings.Builder
-		if exit := Commands(Streams{Out: io.Discard, Err: &errs})["handover"].Run(args); exit != exitUsage || !strings.Contains(errs.String(), "expected names of keys, or -role") {
-			t.Errorf("%q: exit %d: %s", args, exit, errs.String())
-		}
+		tryArgs(t, "handover", args...).exits(exitUsage).warns("expected names of keys, or -role")
 	}
 }
 

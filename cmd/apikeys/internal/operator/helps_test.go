@@ -137,6 +137,15 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 		time.Sleep(time.Second)
 		return old
 	}
+	// after returns a client that is refused after this write.
+	after := func(path string, body object) func(*office) string {
+		return func(o *office) string {
+			key := o.key(object{"role": "r"})
+			o.write(path, body)
+			o.use(key, nil)
+			return key
+		}
+	}
 	accepted := func(o *office, key string) {
 		if code := o.use(key, nil); code != "VALID" {
 			o.Errorf("after the commands the client is answered %s", code)
@@ -169,18 +178,8 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			accepted(o, key)
 		}},
-		"disabled": {refuse: func(o *office) string {
-			key := o.key(object{"role": "r"})
-			o.write("keys/acme", object{"enabled": false, "reason": "unpaid"})
-			o.use(key, nil)
-			return key
-		}, known: true, shows: "vault read apikeys/history/acme"},
-		"by its role": {refuse: func(o *office) string {
-			key := o.key(object{"role": "r"})
-			o.write("roles/r", object{"enabled": false})
-			o.use(key, nil)
-			return key
-		}, shows: "vault read apikeys/roles/r"},
+		"disabled":    {refuse: after("keys/acme", object{"enabled": false, "reason": "unpaid"}), known: true, shows: "vault read apikeys/history/acme"},
+		"by its role": {refuse: after("roles/r", object{"enabled": false}), shows: "vault read apikeys/roles/r"},
 		"over": {refuse: func(o *office) string {
 			key := o.key(object{"role": "r", "expire_time": time.Now().Add(2 * time.Second).UTC().Format(time.RFC3339Nano)})
 			time.Sleep(2 * time.Second)
@@ -212,12 +211,7 @@ func TestEachCommandThatIsShownHelps(t *testing.T) {
 			o.write("retire/acme", object{"version": 1, "force": true})
 			return key
 		}, known: true, shows: "vault read apikeys/keys/acme", never: "extend/"},
-		"revoked": {refuse: func(o *office) string {
-			key := o.key(object{"role": "r"})
-			o.write("revoke/acme", object{"all": true, "force": true})
-			o.use(key, nil)
-			return key
-		}, known: true, shows: "vault read apikeys/history/acme", never: "rotate/"},
+		"revoked": {refuse: after("revoke/acme", object{"all": true, "force": true}), known: true, shows: "vault read apikeys/history/acme", never: "rotate/"},
 		"ended by a person": {refuse: func(o *office) string {
 			old := o.key(object{"role": "r"})
 			o.use(old, nil)

@@ -7,15 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/cmd/apikeys/internal/handover"
 )
 
 // importing is a Vault that accepts imports. keys has the import_key of each name.
@@ -340,12 +337,9 @@ func TestKeysThatAreNamesInJSONAreNotShown(t *testing.T) {
 	list := "[" + strings.ReplaceAll(strings.TrimSpace(entries.String()), "\n", ",") + "]"
 	for _, text := range []string{entries.String(), list, strings.ReplaceAll(list, `"key"`, `"none"`)} {
 		write(t, text)
-		_, out, errs := typed("import -role=partner -dry-run k.csv", "")
-		if strings.Contains(out+errs, secret) || !strings.Contains(errs, "plan1") {
-			t.Errorf("a key is shown, or no name\n%s%s", out, errs)
-		}
-		if strings.Contains(text, `"key"`) && !strings.Contains(errs, "plan19 and 10 more. To store") {
-			t.Errorf("all names are shown, or too few\n%s%s", out, errs)
+		got := try(t, "import -role=partner -dry-run k.csv").omits(secret).warns("plan1")
+		if strings.Contains(text, `"key"`) {
+			got.warns("plan19 and 10 more. To store")
 		}
 	}
 }
@@ -409,10 +403,7 @@ func TestNoCodeIsLostWithoutAWord(t *testing.T) {
 		"No code for nobody: there is no such key", "No code for secret: your token may not", "\n2 codes were made and written; 2 keys have no code\n",
 		`path "apikeys/handover/+"`, "policies handover.hcl")
 	// xargs passes on the line ends of a list from Windows.
-	var listed strings.Builder
-	if code := Commands(Streams{Out: &listed, Err: io.Discard})["handover"].Run([]string{"a\r", "\r", "b\r"}); code != 0 || strings.Count(listed.String(), "code-") != 2 {
-		t.Errorf("names with carriage returns: exit %d, %s", code, listed.String())
-	}
+	tryArgs(t, "handover", "a\r", "\r", "b\r").exits(exitOK).printsTimes(2, "code-")
 	for writes, want := range map[int]string{0: "No code was made", 2: "1 code was made and written before; the code for b is lost. Run the command again: new codes replace"} {
 		before := asked.Load()
 		var errs strings.Builder
@@ -420,11 +411,6 @@ func TestNoCodeIsLostWithoutAWord(t *testing.T) {
 		code := Commands(Streams{In: strings.NewReader(""), Out: out, Err: &errs})["handover"].Run([]string{"a", "b", "c"})
 		if code != 2 || !strings.Contains(errs.String(), want) || writes == 0 && asked.Load() != before {
 			t.Errorf("after %d writes: exit %d, %s", writes, code, errs.String())
-		}
-	}
-	for page, good := range map[string]bool{"https://a.example/x": true, "http://localhost:1/": true, "http://a.example/": false, "ftp://a.example/": false, "javascript://a.example/": false, "a.example": false, "https://a.example/#": false} {
-		if _, err := handover.ParseURL(page); (err == nil) != good {
-			t.Errorf("%s: %v", page, err)
 		}
 	}
 }

@@ -72,9 +72,7 @@ func TestASecondOperatorIsToldWhatIsTrue(t *testing.T) {
 	open("-id=two -mode=rotate -overlap-period=5m", "The old ones are still accepted")
 	open("-id=three -mode=end", "Vault refuses 1 version of 1 key")
 	o.write("revoke/acme", object{"all": true, "compromised": true, "force": true})
-	if code, _, errs := typed("handover acme", ""); code == exitOK || !strings.Contains(errs, "has no active version") {
-		t.Errorf("handover of a key without a version: exit %d, %s", code, errs)
-	}
+	try(t, "handover acme").exits(exitFailed).warns("has no active version")
 	open("-id=four -mode=replace", "with 1 successor")
 	open("-id=five -mode=replace", "an incident would change nothing")
 }

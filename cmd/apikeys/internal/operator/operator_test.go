@@ -116,6 +116,13 @@ func try(t *testing.T, line string, stdin ...string) outcome {
 	return outcome{t, line, code, out, errs}
 }
 
+// tryArgs is try for arguments with white space.
+func tryArgs(t *testing.T, command string, args ...string) outcome {
+	var out, errs strings.Builder
+	code := Commands(Streams{In: strings.NewReader(""), Out: &out, Err: &errs})[command].Run(args)
+	return outcome{t, fmt.Sprintf("%s %q", command, args), code, out.String(), errs.String()}
+}
+
 // each fails the test for each of the texts of which holds is not true.
 func (o outcome) each(texts []string, fault string, holds func(string) bool) outcome {
 	o.t.Helper()

@@ -19,9 +19,7 @@ func TestAnIncidentProposesNoSecondCode(t *testing.T) {
 	o.use(key, nil)
 	o.write("incidents/log", object{"mode": "replace", "tokens": key})
 	const step = "apikeys handover acme"
-	if _, out, errs := typed("incident show log", ""); !strings.Contains(out+errs, step) {
-		t.Fatalf("the first operator reads:\n%s%s", out, errs)
-	}
+	try(t, "incident show log").says(step)
 	o.paste(step)
 	try(t, "incident show log").omits(step).says("incident note log -keys=acme")
 }

@@ -81,16 +81,11 @@ func TestWhyFindsACustomerByTheirOwnName(t *testing.T) {
 	answers := map[string]any{"keys/weiss": object{"name": "weiss", "enabled": true}, "inventory": object{"keys": []any{
 		key("weiss", "Weiß Maschinenbau SE", "it@weiss.example"), key("kohler", "Köhler Reisen e.K.", "ops@kohler.example"), key("kohler-2", "Köhler Bau", "ops@bau.example")}}}
 	engineOfNames(t, answers, object{"name": "weiss", "code": "VALID", "current_version": 1, "help": "none"})
-	ask := func(command string, args ...string) outcome {
-		var out, errs strings.Builder
-		code := Commands(Streams{In: strings.NewReader(""), Out: &out, Err: &errs})[command].Run(args)
-		return outcome{t, command, code, out.String(), errs.String()}
-	}
-	ask("why", "weiß maschinenbau").exits(exitOK).prints("weiss is accepted")
-	ask("why", "it@weiss.example").exits(exitOK).prints("weiss is accepted")
-	ask("watch", "-once", "weiß maschinenbau").exits(exitOK).says("weiss has no rollover under way")
-	ask("why", "Köhler").exits(exitFailed).says("kohler (Köhler Reisen e.K.), kohler-2 (Köhler Bau)")
-	ask("why", "Initech Ltd").exits(exitFailed).says(`no customer has "Initech Ltd" in their name or contact`)
+	tryArgs(t, "why", "weiß maschinenbau").exits(exitOK).prints("weiss is accepted")
+	tryArgs(t, "why", "it@weiss.example").exits(exitOK).prints("weiss is accepted")
+	tryArgs(t, "watch", "-once", "weiß maschinenbau").exits(exitOK).says("weiss has no rollover under way")
+	tryArgs(t, "why", "Köhler").exits(exitFailed).says("kohler (Köhler Reisen e.K.), kohler-2 (Köhler Bau)")
+	tryArgs(t, "why", "Initech Ltd").exits(exitFailed).says(`no customer has "Initech Ltd" in their name or contact`)
 }
 
 // engineOfNames starts a Vault that identifies only the key with the name in id.

@@ -161,9 +161,8 @@ func TestThePageInABrowser(t *testing.T) {
 	// A reload forgets the session, and a line in the terminal makes another link.
 	v.Run("location.reload()")
 	v.sees("document.title + document.body.textContent", "Open this page by a link")
-	if _, err := io.WriteString(v.enter, "\n"); err != nil {
-		t.Fatal(err)
-	}
+	_, err := io.WriteString(v.enter, "\n")
+	must(t, err)
 	link := <-v.links
 	v.Open(link)
 	v.sees("document.title", "3 items")
@@ -202,16 +201,10 @@ func (v *visitor) picture(name string, width, height int) {
 		v.Run("document.activeElement.blur()")
 		v.Resize(harness.Screen{Width: width, Height: height})
 		small, err := shrink(v.Screenshot())
-		if err != nil {
-			v.t.Fatal(err)
-		}
+		must(v.t, err)
 		v.Resize(harness.Screen{Width: 1280, Height: 900})
-		if err := os.MkdirAll(images, 0o750); err != nil {
-			v.t.Fatal(err)
-		}
-		if err := os.WriteFile(path, small, 0o600); err != nil {
-			v.t.Fatal(err)
-		}
+		must(v.t, os.MkdirAll(images, 0o750))
+		must(v.t, os.WriteFile(path, small, 0o600))
 	}
 	if info, err := os.Stat(path); err != nil || info.Size() > 100<<10 {
 		v.t.Errorf("the picture %s is missing, or larger than 100 KiB; -update draws it: %v", name, err)

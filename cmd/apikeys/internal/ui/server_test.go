@@ -40,15 +40,14 @@ func (w *world) options() Options {
 	}
 }
 
-// server returns the server of the page, without a listener.
-func (w *world) server(t *testing.T) *server {
+// newPage returns a world, and the server of its page without a listener.
+func newPage(t *testing.T) (*world, *server) {
 	t.Helper()
+	w := newWorld(t)
 	t.Setenv("VAULT_MAX_RETRIES", "0")
 	client, err := vaultclient.New(w.config())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return newServer(w.options(), &connection{client, engine.New(client)}, here)
+	must(t, err)
+	return w, newServer(w.options(), &connection{client, engine.New(client)}, here)
 }
 
 // send sends a request as the page's script does. change may alter it first.
@@ -93,9 +92,17 @@ func see(t *testing.T, s *server, session string, q map[string]string) (last lin
 	return last, before
 }
 
+func wantTexts(t *testing.T, what string, page line, texts ...string) {
+	t.Helper()
+	for _, want := range texts {
+		if !strings.Contains(page.HTML, want) {
+			t.Errorf("%s does not say %q:\n%s", what, want, page.HTML)
+		}
+	}
+}
+
 func TestALinkWorksOnceAndForAMinute(t *testing.T) {
-	w := newWorld(t)
-	s := w.server(t)
+	w, s := newPage(t)
 	first, second := s.auth.newLink(s.now()), s.auth.newLink(s.now())
 	for _, step := range []struct {
 		what, link string
@@ -118,8 +125,7 @@ func TestALinkWorksOnceAndForAMinute(t *testing.T) {
 // TestOnlyThePageItselfMayAsk sends requests as other pages and programs could, and checks
 // that they are refused.
 func TestOnlyThePageItselfMayAsk(t *testing.T) {
-	w := newWorld(t)
-	s := w.server(t)
+	_, s := newPage(t)
 	session := letIn(t, s)
 	header := func(name, value string) func(*http.Request) {
 		return func(r *http.Request) { r.Header.Set(name, value) }
@@ -167,8 +173,7 @@ func TestOnlyThePageItselfMayAsk(t *testing.T) {
 // TestEachPageAsksForWhatItShows checks which paths of Vault each page reads. No answer
 // has an API key, even if Vault sent one, or somebody searched for one.
 func TestEachPageAsksForWhatItShows(t *testing.T) {
-	w := newWorld(t)
-	s := w.server(t)
+	w, s := newPage(t)
 	session := letIn(t, s)
 	globex, _ := w.answers["keys/globex"].(object)
 	globex["custom_metadata"] = object{"contact": "ops@globex.example", "original_name": "Globex Köhler e.K."}
@@ -236,16 +241,13 @@ func TestAProblemSaysHowToGoOn(t *testing.T) {
 		"who asks is unknown":  {"incidents", "", func(w *world) { w.answers["auth/token/lookup-self"] = 403 }, false, []string{"git-4711"}},
 	} {
 		t.Run(what, func(t *testing.T) {
-			w := newWorld(t)
-			s := w.server(t)
+			w, s := newPage(t)
 			if tt.change != nil {
 				w.set(func() { tt.change(w) })
 			}
 			last, _ := see(t, s, letIn(t, s), map[string]string{"page": tt.page, "name": tt.name, "text": "acm"})
-			for _, want := range tt.says {
-				if last.Failed != tt.failed || !strings.Contains(last.HTML, want) {
-					t.Errorf("failed is %t, want %t and %q:\n%s", last.Failed, tt.failed, want, last.HTML)
-				}
+			if wantTexts(t, what, last, tt.says...); last.Failed != tt.failed {
+				t.Errorf("failed is %t:\n%s", last.Failed, last.HTML)
 			}
 		})
 	}
@@ -253,8 +255,7 @@ func TestAProblemSaysHowToGoOn(t *testing.T) {
 
 // TestAPageSaysThatASourceHasNoName checks this for each page that names sources.
 func TestAPageSaysThatASourceHasNoName(t *testing.T) {
-	w := newWorld(t)
-	s := w.server(t)
+	w, s := newPage(t)
 	const left = "at the present rate left behind at 2026-03-14T07:20:00Z: "
 	w.answers["rollovers/acme"] = object{"from": 1, "to": 2, "health": "at_risk", "deadline": w.in(oneDay), "laggards": []object{{"source": "default"}}, "evidence": []string{left + "default"}}
 	w.answers["usage/acme"] = object{"versions": object{"2": object{"use_count": 1, "sources": object{"default": object{"count": 1}}}}}
@@ -266,18 +267,13 @@ func TestAPageSaysThatASourceHasNoName(t *testing.T) {
 		"overview":  {left + "unnamed source)."},
 	} {
 		last, _ := see(t, s, session, map[string]string{"page": page, "name": "acme"})
-		for _, want := range says {
-			if !strings.Contains(last.HTML, want) {
-				t.Errorf("%s does not say %q:\n%s", page, want, last.HTML)
-			}
-		}
+		wantTexts(t, page, last, says...)
 	}
 }
 
 // TestASourceHasMovedOnceItHasLeftAllOldVersions checks the table of sources while two old versions are left.
 func TestASourceHasMovedOnceItHasLeftAllOldVersions(t *testing.T) {
-	w := newWorld(t)
-	s := w.server(t)
+	w, s := newPage(t)
 	behind := func(source, network string) []object {
 		return []object{{"source": source, "networks": []object{{"network": network, "last_used_time": w.in(0)}}}}
 	}
@@ -286,17 +282,12 @@ func TestASourceHasMovedOnceItHasLeftAllOldVersions(t *testing.T) {
 	}}
 	w.answers["usage/acme"] = object{"versions": object{"2": object{"sources": object{"eu": object{"count": 1}, "us": object{"count": 1}}}}}
 	page, _ := see(t, s, letIn(t, s), map[string]string{"page": "key", "name": "acme"})
-	for _, want := range []string{`Not yet</strong><br><span class="soft">203.0.113.0/24</span></td>`, `Not yet</strong><br><span class="soft">192.0.2.0/24</span></td>`} {
-		if !strings.Contains(page.HTML, want) {
-			t.Errorf("the page does not say %q:\n%s", want, page.HTML)
-		}
-	}
+	wantTexts(t, "the page", page, `Not yet</strong><br><span class="soft">203.0.113.0/24</span></td>`, `Not yet</strong><br><span class="soft">192.0.2.0/24</span></td>`)
 }
 
 // TestAnIncidentIsShownAsItStands checks the heading of an incident, and what it says about the keys.
 func TestAnIncidentIsShownAsItStands(t *testing.T) {
-	w := newWorld(t)
-	s := w.server(t)
+	w, s := newPage(t)
 	session := letIn(t, s)
 	one, _ := w.answers["incidents/git-4711"].(object)
 	list, _ := w.answers["list incidents"].(object)
@@ -333,8 +324,7 @@ func TestAnIncidentIsShownAsItStands(t *testing.T) {
 
 // TestALongLookSaysHowFarItIs uses a Vault that takes a second for each answer.
 func TestALongLookSaysHowFarItIs(t *testing.T) {
-	w := newWorld(t)
-	s := w.server(t)
+	w, s := newPage(t)
 	w.set(func() { w.slow = progressAfter })
 	_, before := see(t, s, letIn(t, s), map[string]string{"page": "overview"})
 	keys := slices.IndexFunc(before, func(l line) bool { return l.Progress == "5 keys read ..." })
@@ -350,9 +340,7 @@ func TestALongLookSaysHowFarItIs(t *testing.T) {
 func TestAPortThatIsInUseIsNamed(t *testing.T) {
 	w := newWorld(t)
 	taken, err := net.Listen("tcp4", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() { _ = taken.Close() }()
 	o := w.options()
 	_, port, _ := net.SplitHostPort(taken.Addr().String())
@@ -383,8 +371,7 @@ func TestOfManyRolloversThePageHasThoseThatEndFirst(t *testing.T) {
 		"of today":         {func(*world) {}, "the 200 that end first. ", "key-249", "key-050"},
 		"of version 0.1.0": {func(w *world) { w.answers["list rollovers by deadline"] = http.StatusBadRequest }, "the 200 that come first by name, because the plugin on the server is older", "key-199", "key-000"},
 	} {
-		w := newWorld(t)
-		s := w.server(t)
+		w, s := newPage(t)
 		w.crowd()
 		tt.change(w)
 		last, _ := see(t, s, letIn(t, s), map[string]string{"page": "rollovers"})
@@ -392,19 +379,14 @@ func TestOfManyRolloversThePageHasThoseThatEndFirst(t *testing.T) {
 		if len(rows) != mostRollovers || rows[0][1] != tt.first || rows[len(rows)-1][1] != tt.last {
 			t.Errorf("an engine %s: the rows are %v", engine, rows)
 		}
-		for _, want := range []string{"50 of 250 rollovers are not on this page", tt.says, "<code>apikeys keys -left-behind</code>", "<code>vault list apikeys/rollovers</code>"} {
-			if !strings.Contains(last.HTML, want) {
-				t.Errorf("an engine %s: the page does not say %q:\n%.2000s", engine, want, last.HTML)
-			}
-		}
+		wantTexts(t, "the page of an engine "+engine, last, "50 of 250 rollovers are not on this page", tt.says, "<code>apikeys keys -left-behind</code>", "<code>vault list apikeys/rollovers</code>")
 	}
 }
 
 // TestRolloversWithoutADeadlineToComeAreLast checks this for a few rollovers, which are all on the
 // page.
 func TestRolloversWithoutADeadlineToComeAreLast(t *testing.T) {
-	w := newWorld(t)
-	s := w.server(t)
+	w, s := newPage(t)
 	w.answers["list rollovers"] = object{"keys": []string{"a", "b", "c", "d"}}
 	w.answers["rollovers/a"] = object{"health": "failed", "deadline": w.in(-oneDay)}
 	w.answers["rollovers/b"] = object{"health": "on_track"}
@@ -421,5 +403,13 @@ func TestRolloversWithoutADeadlineToComeAreLast(t *testing.T) {
 	}
 	if strings.Contains(last.HTML, "not on this page") {
 		t.Errorf("it says that some are missing:\n%s", last.HTML)
+	}
+}
+
+// must ends the test if there is an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
