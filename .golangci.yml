@@ -133,6 +133,9 @@ linters:
       - linters: [gosec]
         text: G703
         path: ^cmd/
+      # What gosec finds by following values differs between runs.
+      - linters: [nolintlint]
+        text: is unused for linter "gosec"
       - linters: [errcheck]
         text: type assertion
         path: _test\.go$

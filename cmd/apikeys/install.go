@@ -39,7 +39,7 @@ func shellFiles(program string) ([]shellFile, error) {
 		bash = []string{".bash_profile"}
 	}
 	there := func(path string) bool {
-		_, err := os.Stat(path) //nolint:gosec // the user's own files, as everywhere below
+		_, err := os.Stat(path)
 		return err == nil
 	}
 	if i := slices.IndexFunc(bash, func(name string) bool { return there(filepath.Join(home, name)) }); i >= 0 {

@@ -14,11 +14,12 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"pgregory.net/rapid"
 	"regexp"
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"pgregory.net/rapid"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )

@@ -146,7 +146,8 @@ func (f *fixture) revokeRotate(when time.Duration, o keyring.RevokeOptions) chan
 }
 
 // exchange gives the holder of a version the one that takes its place, as lifecycle does.
-func (f *fixture) exchange(when time.Duration, number int, from string) change {
+func (f *fixture) exchange(when time.Duration, number int) change {
+	const from = "192.0.2.0/24"
 	return func(k *keyring.Key) (*keyring.Key, error) {
 		got, err := k.InExchangeFor(number, t0.Add(when))
 		next := k

@@ -173,7 +173,7 @@ func TestEveryStateTimesEveryTransition(t *testing.T) {
 			revoked, revoked, revoked, revoked, revoked, revoked, compromised,
 		},
 		{ // a pending version that somebody has is the newest already
-			"Exchange", func(f *fixture, s int, w time.Duration) change { return f.exchange(w, s, "192.0.2.0/24") },
+			"Exchange", func(f *fixture, s int, w time.Duration) change { return f.exchange(w, s) },
 			pending, active, retiring, keyring.ErrFinal, keyring.ErrFinal, keyring.ErrFinal, keyring.ErrFinal,
 		},
 		{

@@ -106,7 +106,7 @@ func TestAMissedOverlapBeginsLate(t *testing.T) {
 func TestAUseThatAnOlderReleaseHasRecordedCounts(t *testing.T) {
 	t.Parallel()
 	f := named(t, policy())
-	f.must(f.exchange(0, 1, "192.0.2.0/24"))
+	f.must(f.exchange(0, 1))
 	f.k = f.k.Clone()
 	f.k.Versions[1].FirstUsedTime = t0.Add(time.Hour)
 	f.k = reload(t, f.k)

@@ -50,7 +50,7 @@ func eachOrder(t *testing.T, w walked, depth int, check func(walked)) {
 					got[later] = slices.Concat(got[later], got[number])
 				}
 			}
-			return f.exchange(w.now, had, "192.0.2.0/24")(k)
+			return f.exchange(w.now, had)(k)
 		})
 	}
 	step("promote", 0, w.got, f.promote(w.now, 0))

@@ -239,7 +239,7 @@ func (s *story) transition(verb string, w words) change {
 		}
 	case "exchange":
 		s.p.Overlap = s.overlap
-		return s.exchange(s.now, w.version(), "192.0.2.0/24")
+		return s.exchange(s.now, w.version())
 	case "use":
 		return s.use(s.now, w.version())
 	case "renew":
