@@ -14,6 +14,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/storetest"
 )
 
 // evidence reads all pages of evidence, and the time since which it is complete.
@@ -402,6 +403,24 @@ func TestAClockThatIsAheadAtTheStartDeletesNoEvidenceInSecret(t *testing.T) {
 			}
 			wantEqual(t, "the closed incident is there", slices.Contains(m.list("incidents/", nil), "alarm"), tc.kept)
 		})
+	}
+}
+
+func TestAVersionEndsWithItsEvidenceWhateverFails(t *testing.T) {
+	t.Parallel()
+	for fault := range storetest.AtEach(storetest.Failures...) {
+		m, faulty := faultyMount(t)
+		m.role(nil)
+		first := m.key("acme", nil)
+		m.still()
+		m.invalidate(t.Context(), "config") // so that it is read again
+		faulty.Inject(fault)
+		m.request(logical.UpdateOperation, "revoke/acme", object{fieldVersion: 1, fieldRotate: true})
+		faulty.Heal()
+		lines, _ := m.evidence(nil)
+		if valid := m.write(verifyPattern, object{fieldAPIKey: first})["valid"] == true; valid == (len(lines) == 1) {
+			t.Errorf("%s: the version is valid: %t, and the evidence is %v", fault, valid, lines)
+		}
 	}
 }
 
