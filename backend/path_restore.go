@@ -19,6 +19,7 @@ import (
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/evidence"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/panics"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/store"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/internal/response"
 )
@@ -70,11 +71,7 @@ func (b *Backend) restore(ctx context.Context, c *call) (*logical.Response, erro
 		return err
 	})
 	apply := func(ctx context.Context, i int, e *keyring.Key) (err error) {
-		defer func() {
-			if b.recovered(recover(), "a request", string(c.req.Operation)) {
-				err = errInternal
-			}
-		}()
+		defer panics.Recover(&err)
 		if e.Imported && c.flag(fieldGiveBack) && !c.flag(fieldDryRun) {
 			if err := wait(); err != nil {
 				return err

@@ -5,6 +5,7 @@ package backend
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"net/http"
 	"regexp"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/clock"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/panics"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/redact"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/role"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/usage"
@@ -61,6 +63,10 @@ func (b *Backend) handle(h handlerFunc) framework.OperationFunc {
 		nulls, _ := ctx.Value(nullsKey{}).([]string)
 		c := &call{engine: e, req: req, in: data, nulls: nulls}
 		resp, err := h(ctx, c)
+		if errors.Is(err, panics.Err) { // in another goroutine of the request
+			b.Logger().Error("panic in a request", "operation", req.Operation, "error", err)
+			return nil, errInternal
+		}
 		if err != nil {
 			return respond(err)
 		}
