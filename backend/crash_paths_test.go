@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -107,8 +108,11 @@ func commitsOf(t *testing.T, base *cutWorld, sc cut) (allowed map[string][]strin
 	}
 	w := base.branch(t)
 	add(w.branch(t).look())
+	var mu sync.Mutex // an import writes several entries at a time
 	w.faulty.After(func(op storetest.Op) {
 		if op.Kind.Write() {
+			mu.Lock()
+			defer mu.Unlock()
 			add(w.branch(t).look())
 		}
 	})

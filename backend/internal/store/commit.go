@@ -7,38 +7,54 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/panics"
 )
 
-// putIndex writes the entries that lead to a new key: each imported digest, a member and a name.
-func (s *Store) putIndex(ctx context.Context, k *keyring.Key) error {
-	if k.Imported {
+// putIndex writes the entries that lead to next and not to prev, and returns the minute under which
+// next is in the due index. No entry depends on another. Those of a new imported key are written at
+// the same time: such keys come by the thousand, and Raft commits the writes that wait together.
+func (s *Store) putIndex(ctx context.Context, prev, next *keyring.Key, due time.Time) (minute int64, err error) {
+	var writes []func() error
+	imports := prev == nil && next.Imported
+	if imports {
 		if err := s.flagImports(ctx); err != nil {
-			return err
+			return 0, err
 		}
-		for i := range k.Versions {
-			if !k.Versions[i].Imported { // of a key that comes back after a restore
-				continue
+		for i := range next.Versions {
+			if v := &next.Versions[i]; v.Imported { // a key that comes back after a restore has others, too
+				writes = append(writes, func() error { return s.putImported(ctx, v.Digest, next.ID) })
 			}
-			d := k.Versions[i].Digest
-			write := s.imported.writing(d)
-			if err := s.putPointer(ctx, s.importedPath(d), k.ID); err != nil {
-				write.done(err)
-				return err
-			}
-			write.stored(k.ID, false) // verifiers hear of it with the key's own commit
 		}
 	}
-	if err := s.put(ctx, memberPath(k.Role, k.ID), struct{}{}); err != nil {
+	if prev == nil || prev.Role != next.Role {
+		writes = append(writes, func() error { return s.put(ctx, memberPath(next.Role, next.ID), struct{}{}) })
+	}
+	indexed := int64(0)
+	if prev != nil {
+		indexed = prev.DueMinute
+	} else if next.Name != "" {
+		writes = append(writes, func() error { return s.putName(ctx, next.Name, next.ID) })
+	}
+	writes = append(writes, func() (err error) {
+		minute, err = s.due.insert(ctx, next.ID, due, indexed, s.clock.Now())
 		return err
+	})
+	if next.RollingOver() && (prev == nil || !prev.RollingOver()) {
+		writes = append(writes, func() error { return s.put(ctx, rolloverPrefix+next.ID, struct{}{}) })
 	}
-	if k.Name == "" {
-		return nil
+	var together errgroup.Group // without a context: a write that is cancelled may still take effect
+	for _, write := range writes {
+		if imports {
+			together.Go(func() error { return panics.Guard(write) })
+		} else if err := write(); err != nil {
+			return 0, err
+		}
 	}
-	write := s.names.writing(k.Name)
-	err := s.putPointer(ctx, namePrefix+k.Name, k.ID)
-	write.done(err)
-	return err
+	err = together.Wait()
+	return minute, err //nolint:wrapcheck // they are those of the writes
 }
 
 // CommitKey stores next in place of prev, after filing it in the due index under due, which
@@ -56,29 +72,11 @@ func (s *Store) CommitKey(ctx context.Context, prev, next *keyring.Key, due time
 		return err
 	}
 	defer cancel()
-	indexed := int64(0)
-	if prev != nil {
-		indexed = prev.DueMinute
-	} else if err := s.putIndex(ctx, next); err != nil {
-		return err
-	}
-	moved := prev != nil && prev.Role != next.Role
-	if moved {
-		if err := s.put(ctx, memberPath(next.Role, next.ID), struct{}{}); err != nil {
-			return err
-		}
-	}
-	minute, err := s.due.insert(ctx, next.ID, due, indexed, s.clock.Now())
+	minute, err := s.putIndex(ctx, prev, next, due)
 	if err != nil {
 		return err
 	}
 	next.DueMinute = minute
-	before, after := prev != nil && prev.RollingOver(), next.RollingOver()
-	if after && !before {
-		if err := s.put(ctx, rolloverPrefix+next.ID, struct{}{}); err != nil {
-			return err
-		}
-	}
 	write := s.keys.writing(next.ID)
 	err = s.put(ctx, keyPrefix+next.ID, next)
 	if err == nil && next.ExtendForSlowWrite(prev, s.Now()) {
@@ -93,25 +91,24 @@ func (s *Store) CommitKey(ctx context.Context, prev, next *keyring.Key, due time
 		return fmt.Errorf("store %s: %w", next.Label(), err)
 	}
 	write.stored(next, prev == nil || !prev.SameToVerifiers(next))
-	if indexed != 0 && indexed != minute {
-		s.due.remove(ctx, indexed, next.ID)
+	if prev != nil {
+		s.removeStale(ctx, prev, next)
 	}
-	if before && !after {
-		// If this fails, the entry stays although the rollover is over; see Rollovers.
-		_ = s.remove(ctx, rolloverPrefix+next.ID)
-	}
-	if moved {
-		// If this fails, the entry stays; see Members.
-		_ = s.remove(ctx, memberPath(prev.Role, next.ID))
-	}
-	s.forgetPruned(ctx, prev, next)
 	return nil
 }
 
-// forgetPruned removes the index entries of the imported versions that next no longer has.
-func (s *Store) forgetPruned(ctx context.Context, prev, next *keyring.Key) {
-	if prev == nil {
-		return
+// removeStale removes the index entries that lead to prev and not to next.
+func (s *Store) removeStale(ctx context.Context, prev, next *keyring.Key) {
+	if prev.DueMinute != 0 && prev.DueMinute != next.DueMinute {
+		s.due.remove(ctx, prev.DueMinute, next.ID)
+	}
+	if prev.RollingOver() && !next.RollingOver() {
+		// If this fails, the entry stays although the rollover is over; see Rollovers.
+		_ = s.remove(ctx, rolloverPrefix+next.ID)
+	}
+	if prev.Role != next.Role {
+		// If this fails, the entry stays; see Members.
+		_ = s.remove(ctx, memberPath(prev.Role, next.ID))
 	}
 	for _, v := range prev.Versions {
 		if _, kept := next.Version(v.Number); !v.Imported || kept || !next.Deleted.IsZero() {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+
+	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/sdk/token"
 )
 
 // pointer is an index entry that leads to a key.
@@ -18,6 +20,25 @@ type pointer struct {
 func (s *Store) putPointer(ctx context.Context, path, id string) error {
 	defer lock(s.pointerLocks, path)()
 	return s.put(ctx, path, pointer{id})
+}
+
+// putName makes a name lead to the key id.
+func (s *Store) putName(ctx context.Context, name, id string) error {
+	write := s.names.writing(name)
+	err := s.putPointer(ctx, namePrefix+name, id)
+	write.done(err)
+	return err
+}
+
+// putImported makes the digest of an imported token lead to the key id.
+func (s *Store) putImported(ctx context.Context, d token.Digest, id string) error {
+	write := s.imported.writing(d)
+	if err := s.putPointer(ctx, s.importedPath(d), id); err != nil {
+		write.done(err)
+		return err
+	}
+	write.stored(id, false) // verifiers hear of it with the key's own commit
+	return nil
 }
 
 // removePointer removes path if it leads to the key id. If another key takes the path over
