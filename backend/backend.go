@@ -83,8 +83,8 @@ type Backend struct {
 	// former is the store of the last engine. The next one takes over its locks.
 	former *store.Store
 
-	// arrived counts the requests. Requests that read very many entries pause while others
-	// arrive; see throttle.
+	// arrived counts the requests. Requests that read or write very many entries pause while
+	// others arrive; see throttle.
 	arrived     atomic.Uint64
 	unknownKeys *unknownKeyLimiter
 	// guesses limits the guesses of imported keys at identify.

@@ -5,11 +5,9 @@ package backend
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 
 	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/keyring"
 	"github.com/vault-apikeys/vault-plugin-secrets-apikeys/backend/internal/lifecycle"
@@ -50,7 +48,7 @@ func (b *Backend) pathImport() []*framework.Path {
 			})),
 		},
 		HelpSynopsis: "Import keys from another system in batches.",
-		HelpDescription: `Each item is imported separately, eight at a time. Items that share a name or an API key
+		HelpDescription: `Each item is imported separately, up to eight at a time. Items that share a name or an API key
 keep their order. Requests are idempotent.
 
 The result of an item is unchanged if the key exists with the same settings, even if its
@@ -89,10 +87,6 @@ func (b *Backend) importKeys(ctx context.Context, c *call) (*logical.Response, e
 	return &logical.Response{Data: map[string]any{fieldBatchResults: results, "imported": len(rows) - failed, "failed": failed}}, nil
 }
 
-// importParallel is how many items are stored at a time. Each takes four writes in a row, and Raft
-// commits the writes that wait together.
-const importParallel = 8
-
 // importRow is an item of an import.
 type importRow struct {
 	// one has the fields of the item. It is nil if they cannot be read.
@@ -100,67 +94,6 @@ type importRow struct {
 	// result has the name of the item even if there is a fault, which is a mistake of the caller.
 	result map[string]any
 	fault  error
-}
-
-// importRows imports some rows at a time, with the same results as one after the other: a row waits
-// for earlier ones that have its name or one of its tokens. After a failure of storage, no other row begins.
-func (b *Backend) importRows(ctx context.Context, c *call, rows []importRow, cause keyring.Cause) error {
-	var group errgroup.Group
-	group.SetLimit(importParallel)
-	if c.flag(fieldDryRun) {
-		group.SetLimit(1)
-	}
-	planned := map[string]*keyring.Key{} // what a dry run would have created so far, by name
-	last := map[any]chan struct{}{}      // by name and by digest: closed when the last row with it is done
-	var failed atomic.Bool
-	for i := range rows {
-		row := &rows[i]
-		if row.fault != nil {
-			continue
-		}
-		done := make(chan struct{})
-		var earlier []chan struct{}
-		for _, mark := range row.one.importMarks() {
-			if before, shared := last[mark]; shared {
-				earlier = append(earlier, before)
-			}
-			last[mark] = done
-		}
-		group.Go(func() (err error) {
-			defer func() {
-				if b.recovered(recover(), "a request", string(c.req.Operation)) {
-					err = errInternal
-				}
-				failed.CompareAndSwap(false, err != nil)
-				close(done)
-			}()
-			for _, before := range earlier {
-				<-before
-			}
-			if failed.Load() {
-				return nil
-			}
-			if row.fault = b.importItem(ctx, c, row.one, row.result, cause, planned); row.fault != nil {
-				_, err = respond(row.fault)
-			}
-			return err
-		})
-	}
-	return group.Wait() //nolint:wrapcheck // they are those of the store
-}
-
-// importMarks returns the name of an item and the digests of its tokens, each once. It leaves out tokens
-// that cannot be read: the item is then refused.
-func (c *call) importMarks() []any {
-	marks := []any{c.text(fieldName)}
-	if digest, err := c.importedDigest(); err == nil && digest != nil {
-		marks = append(marks, *digest)
-	}
-	secondary, _ := c.secondaryInput()
-	for _, b := range secondary {
-		marks = append(marks, b.Digest)
-	}
-	return marks
 }
 
 // itemFault returns the answer to an item of a batch that is at fault: its index from 0, and

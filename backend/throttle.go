@@ -17,10 +17,10 @@ const (
 	pauseTime  = 8 * time.Millisecond
 )
 
-// throttle slows down a request that reads very many entries. The request pauses only while there
-// are other requests, to leave them most of the machine.
+// throttle slows down a request that reads or writes very many entries. The request pauses only while
+// there are other requests, to leave them most of the machine.
 type throttle struct {
-	// arrived counts the requests of the mount, and seen is its value at the last pause.
+	// arrived counts the requests of the mount, and seen is its value at the last call of busy.
 	arrived *atomic.Uint64
 	seen    uint64
 	sleep   func(ctx context.Context, d time.Duration)
@@ -30,14 +30,18 @@ func (b *Backend) newThrottle() *throttle {
 	return &throttle{arrived: &b.arrived, seen: b.arrived.Load(), sleep: b.pause}
 }
 
+// busy reports whether another request has arrived since the last call.
+func (t *throttle) busy() bool {
+	before := t.seen
+	t.seen = t.arrived.Load()
+	return t.seen != before
+}
+
 // wait pauses if another request has arrived since the last call.
 func (t *throttle) wait(ctx context.Context) {
-	arrived := t.arrived.Load()
-	if arrived == t.seen {
-		return
+	if t.busy() {
+		t.sleep(ctx, pauseTime)
 	}
-	t.sleep(ctx, pauseTime)
-	t.seen = arrived
 }
 
 // sleep waits for d, or until ctx ends. It uses the system's clock, because it is about the
