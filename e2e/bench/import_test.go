@@ -19,7 +19,9 @@ const (
 	serialImport = "414e115a"
 	// mostOfSerialImport is the budget of an import on three nodes, as a part of the time of that commit.
 	mostOfSerialImport = 0.5
-	importBatch        = 200
+	// mostOfSerialDelay is the budget of the slowest of 100 verifications meanwhile, against that with the commit.
+	mostOfSerialDelay = 1.25
+	importBatch       = 200
 )
 
 // BenchmarkImport imports IMPORT_KEYS keys, 20,000 by default, into this engine and into that of serialImport
@@ -38,7 +40,8 @@ func BenchmarkImport(b *testing.B) {
 				s.mount = fmt.Sprint("apikeys-", i)
 				t.srv.RegisterPlugin(b, s.mount, "", plugin.Path, plugin.SHA256)
 				t.srv.EnableEngine(b, s.mount, s.mount)
-				s.load = singleOf(b, t.makeKeys(b, s.mount, 0, clients), s.mount+"/verify", `"valid":true`, 0)
+				s.load = singleOf(b, t.makeKeys(b, s.mount, 0, clients), s.mount+"/verify", `"valid":true`, clients)
+				t.run(b, s.load) // only the first use of a key waits for a write
 			}
 			if nodes > 1 {
 				harness.JoinCluster(b, t.srv, nodes, time.Minute, options)
@@ -50,9 +53,12 @@ func BenchmarkImport(b *testing.B) {
 			}
 			for i, name := range []string{serialImport, "this version"} {
 				s := sides[i]
-				_, _ = fmt.Fprintf(os.Stdout, "\n%d node(s), %s: %d keys in %s; the slowest of 100 verifications takes %.1f times as long as without an import",
-					nodes, name, size, s.took.Round(time.Second), slowest(s.meanwhile).Seconds()/slowest(s.calm).Seconds())
+				slow := slowest(s.meanwhile).Seconds() / slowest(s.calm).Seconds() // this sorts them
+				_, _ = fmt.Fprintf(os.Stdout, "\n%d node(s), %s: %d keys in %s; against no import, the median of %d verifications takes %.2f times as long, the slowest of 100 %.2f",
+					nodes, name, size, s.took.Round(time.Second), len(s.meanwhile), s.meanwhile[len(s.meanwhile)/2].Seconds()/s.calm[len(s.calm)/2].Seconds(), slow)
 			}
+			delay := slowest(sides[1].meanwhile).Seconds() / slowest(sides[0].meanwhile).Seconds()
+			tell(b, "the slowest of 100 verifications against "+serialImport, delay, []float64{delay}, fmt.Sprint("at most ", mostOfSerialDelay), delay <= mostOfSerialDelay)
 			ratio, budget := sides[1].took.Seconds()/sides[0].took.Seconds(), 1.0
 			if nodes > 1 {
 				budget = mostOfSerialImport
