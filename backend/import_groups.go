@@ -30,10 +30,11 @@ const (
 func (b *Backend) importRows(ctx context.Context, c *call, rows []importRow, cause keyring.Cause) error {
 	planned := map[string]*keyring.Key{} // what a dry run would have created so far, by name
 	others, begun, size := b.newThrottle(), b.clock.Elapsed(), importParallel
+	dryRun := c.flag(fieldDryRun)
+	if dryRun {
+		size = 1
+	}
 	for len(rows) > 0 {
-		if c.flag(fieldDryRun) {
-			size = 1
-		}
 		var group errgroup.Group
 		n, start := independentRows(rows[:min(size, len(rows))]), b.clock.Elapsed()
 		for i := range n {
@@ -50,8 +51,11 @@ func (b *Backend) importRows(ctx context.Context, c *call, rows []importRow, cau
 		if err := group.Wait(); err != nil {
 			return err //nolint:wrapcheck // they are those of the store
 		}
-		rows, size = rows[n:], importParallel
-		if now := b.clock.Elapsed(); len(rows) > 0 && now-begun < importYields && others.busy() {
+		if rows = rows[n:]; dryRun || len(rows) == 0 {
+			continue
+		}
+		size = importParallel
+		if now := b.clock.Elapsed(); now-begun < importYields && others.busy() {
 			size /= 2
 			b.pause(ctx, (now-start)/2)
 		}

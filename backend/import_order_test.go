@@ -69,7 +69,7 @@ func importOf(n int) object {
 	return object{fieldBatchInput: rows}
 }
 
-// TestAnImportSlowsDownWhileOthersAsk imports 40 keys that take a second each.
+// TestAnImportSlowsDownWhileOthersAsk tries 40 keys, and imports them, which takes a second each.
 func TestAnImportSlowsDownWhileOthersAsk(t *testing.T) {
 	t.Parallel()
 	for askedUpTo, want := range map[int32]string{0: "", 8: "4s after 8,", 9: "4s after 8,2s after 12,", 40: "4s after 8,2s after 12,2s after 16,"} {
@@ -77,14 +77,19 @@ func TestAnImportSlowsDownWhileOthersAsk(t *testing.T) {
 		m.role(nil)
 		var stored atomic.Int32
 		faulty.Before(func(op storetest.Op) {
+			if stored.Load() < askedUpTo {
+				m.arrived.Add(1)
+			}
 			if puts("key/")(op) {
-				if m.clock.Advance(time.Second); stored.Add(1) <= askedUpTo {
-					m.arrived.Add(1)
-				}
+				m.clock.Advance(time.Second)
+				stored.Add(1)
 			}
 		})
 		pauses := ""
 		m.Backend.pause = func(_ context.Context, d time.Duration) { pauses += fmt.Sprintf("%s after %d,", d, stored.Load()) }
+		tried := importOf(40)
+		tried[fieldDryRun] = true
+		m.write("import", tried)
 		wantValues(t, "the import", m.write("import", importOf(40)), object{"imported": 40})
 		wantEqual(t, fmt.Sprint("the pauses if others ask up to key ", askedUpTo), pauses, want)
 	}
