@@ -4,6 +4,7 @@ package backend
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"time"
 
@@ -19,12 +20,15 @@ func TestTheFirstImportWaitsForVerifiers(t *testing.T) {
 	t.Parallel()
 	other := mountWithRole(t, nil)
 	m := mountWithRole(t, nil)
-	paused := time.Duration(0)
+	var paused time.Duration // the longest wait: the rows of an import wait at the same time
+	var mu sync.Mutex
 	m.Backend.pause = func(ctx context.Context, d time.Duration) {
-		paused += d
-		if names, err := m.engineNow().store.Names(ctx); err != nil || d > 0 && len(names) > 1 {
+		mu.Lock()
+		defer mu.Unlock()
+		if names, err := m.engineNow().store.Names(ctx); err != nil || d > paused && len(names) > 1 {
 			t.Errorf("there are %v, %v while verifiers may refuse what is imported", names, err)
 		}
+		paused = max(paused, d)
 		m.clock.Advance(d)
 	}
 	marks := func() any { return m.ok(logical.ReadOperation, "sync", object{"verifier": "edge"})["id_marks"] }
@@ -46,8 +50,9 @@ func TestTheFirstImportWaitsForVerifiers(t *testing.T) {
 		t.Errorf("the first imports waited for %s", paused)
 	}
 	wantEqual(t, "the marks of a mount with imports", marks(), nil)
-	if m.write("keys/third", without(item("third"), "name")); paused != store.MarksLife-time.Second {
-		t.Errorf("a later import waited, too: %s in all", paused)
+	paused = 0
+	if m.write("keys/third", without(item("third"), "name")); paused != 0 {
+		t.Errorf("a later import waited, too: for %s", paused)
 	}
 }
 
