@@ -3,15 +3,19 @@
 package e2e
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 )
 
-// TestCustomersMoveInAndChangeNothing imports 2,000 customers of three systems into three roles, and configures the
-// gateway as the import says. Each customer then sends its key where its former system wanted it.
+// TestCustomersMoveInAndChangeNothing imports over 2,000 customers, system by system, and configures a gateway as each
+// import says. From then on, and during later imports, customers send their keys where their former system wanted them.
 func TestCustomersMoveInAndChangeNothing(t *testing.T) {
 	t.Parallel()
 	m := onDev(t)
@@ -20,8 +24,10 @@ func TestCustomersMoveInAndChangeNothing(t *testing.T) {
 		uri    string
 		header http.Header
 	}
-	var requests []request
-	var block string
+	importing, imported := context.WithCancel(t.Context())
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	defer imported()
 	for _, from := range []struct {
 		role, begin, row, end string
 		customers             int
@@ -31,7 +37,10 @@ func TestCustomersMoveInAndChangeNothing(t *testing.T) {
 		{"kong", "_format_version: '3.0'\nconsumers:\n", "- username: %s\n  keyauth_credentials:\n  - key: %s\n", "", 500, []string{"Apikey", "?apikey"}},
 		{"apigee", `{"app":[`, `{"name":%q,"status":"approved","credentials":[{"consumerKey":%q,"consumerSecret":"x","expiresAt":"-1","status":"approved"}]},`,
 			`]}`, 500, []string{"Apikey", "X-Apikey", "?apikey"}},
+		{"axway", "[", `{"name":%q,"enabled":true,"credentials":[{"credentialType":"apikeys","apiKey":%q,"enabled":true}]},`, "]", 10, []string{"Keyid", "?KeyId"}},
+		{"azure", `{"value":[`, `{"name":%q,"properties":{"state":"active","primaryKey":%q}},`, "]}", 10, []string{"Ocp-Apim-Subscription-Key", "?subscription-key"}},
 	} {
+		var requests []request
 		var file strings.Builder
 		for i := range from.customers {
 			key := legacyToken()
@@ -52,19 +61,21 @@ func TestCustomersMoveInAndChangeNothing(t *testing.T) {
 		if code != 0 || !strings.Contains(out, fmt.Sprintf("Imported %d keys", from.customers)) {
 			t.Fatalf("%s: exit %d\n%s", from.role, code, out)
 		}
-		block = keyBlock.FindString(out) // that of Apigee has the places of Kong, too
-	}
-	e := gatewayEdgeOn(t, m, func(config string) string { return keyBlock.ReplaceAllLiteralString(config, block) })
-	refused := map[int]int{}
-	for _, one := range requests {
-		got, err := e.askAbout(one.uri, one.header)
-		must(t, err)
-		if got.status != http.StatusOK {
-			refused[got.status]++
-		}
-	}
-	if len(refused) > 0 {
-		t.Errorf("of %d customers these were refused, by status: %v", len(requests), refused)
+		e := gatewayEdgeOn(t, m, func(config string) string { // a table says nothing about places
+			return keyBlock.ReplaceAllLiteralString(config, cmp.Or(keyBlock.FindString(out), keyBlock.FindString(config)))
+		})
+		sending.Go(func() {
+			for i := 0; i < len(requests) || importing.Err() == nil; i++ {
+				if i >= len(requests) {
+					time.Sleep(20 * time.Millisecond)
+				}
+				one := requests[i%len(requests)]
+				if got, err := e.askAbout(one.uri, one.header); err != nil || got.status != http.StatusOK {
+					t.Errorf("request %d of the customers of %s is answered %d, %v", i, from.role, got.status, err)
+					return
+				}
+			}
+		})
 	}
 }
 
